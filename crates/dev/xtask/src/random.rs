@@ -21,6 +21,13 @@ impl Random {
         usize::try_from(self.next_u64() % end).unwrap_or_default()
     }
 
+    /// Returns a number from `low` to `high`. Each order of magnitude is equally likely.
+    pub(crate) fn log_uniform(&mut self, low: usize, high: usize) -> usize {
+        let fraction = self.next_u64() as f64 / u64::MAX as f64;
+        let (start, end) = ((low + 1) as f64, (high + 2) as f64);
+        ((start * (end / start).powf(fraction)) as usize - 1).clamp(low, high)
+    }
+
     /// Returns `true` with the given probability, in percent.
     pub(crate) fn chance(&mut self, percent: usize) -> bool {
         self.next_below(100) < percent

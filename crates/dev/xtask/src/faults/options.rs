@@ -14,6 +14,7 @@ usage: cargo xtask faults [--ferrovia PATH] [--only name,name] [--seconds N] [--
                           [--clients N] [--leak-seconds N] [--reload-seconds N] [--wide]
                           [--seed N] [--seeds N] [--mixed-seconds N] [--case JSON] [--jobs N]
                           [--shrink-seconds N] [--no-shrink] [--print] [--surge-seconds N]
+                          [--baseline PATH]
 
   --ferrovia        the binary to run; default: built here with the profile `release`
   --only            scenarios to run, or groups of them; default: all of
@@ -41,7 +42,8 @@ a time, and does not reduce it.
   --seeds           how many seeds to run
   --mixed-seconds   how long to start new cases; default 60, unless seeds are given
   --case            a case that a failure printed, to run instead
-  --jobs            concurrent cases; default 4
+  --jobs            concurrent cases; default 4, or 2 with a baseline
+  --baseline        an earlier build with the same profile; `mixed` also reports what is worse
   --shrink-seconds  time to reduce a case, for each violated guarantee; default 90
   --no-shrink       print only the seeds
   --print           print the case of --seed, and do not run it

@@ -36,8 +36,11 @@ impl BandwidthLimit {
             return None;
         }
         let scope = random.pick(&[Scope::Transfer, Scope::Client, Scope::Router]);
-        let lane_bytes =
-            |lane: &Lane| lane.copies * lane.rounds * lane.upload_bytes.max(lane.download_bytes);
+        let lane_bytes = |lane: &Lane| {
+            lane.copies
+                * lane.rounds
+                * lane.upload_bytes.max(lane.body_copies() * lane.download_bytes)
+        };
         let sizes = clients.iter().flat_map(|client| &client.lanes).map(lane_bytes);
         let bytes: usize = if scope == Scope::Transfer { sizes.max()? } else { sizes.sum() };
         Some(Self {

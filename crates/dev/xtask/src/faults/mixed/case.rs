@@ -47,6 +47,8 @@ pub(super) struct Site {
     pub(super) closes_connections: bool,
     /// The listen backlog of the first server.
     pub(super) backlog: Option<u32>,
+    /// Whether the clients' sockets buffer 128 KiB, instead of the kernel's default.
+    pub(super) has_small_buffers: bool,
     /// The link that all clients share.
     pub(super) client_link: Option<LinkProfile>,
     /// The link to the first server.
@@ -135,6 +137,9 @@ pub(super) struct Lane {
     /// The `Priority` header.
     #[serde(default)]
     pub(super) priority: Option<String>,
+    /// The `Sec-Fetch-Dest` header.
+    #[serde(default)]
+    pub(super) destination: Option<String>,
     #[serde(default)]
     pub(super) pace: Option<Pace>,
     /// Whether the client removes `W/` from an ETag before it returns it.
@@ -170,6 +175,11 @@ pub(super) enum Pace {
     ClientReadsSlowly,
     ServerWritesSlowly,
     ServerReadsSlowly,
+    /// The server repeats the body as an event stream, with a pause before each repetition.
+    ServerRepeats {
+        times: usize,
+        pause_ms: u64,
+    },
     /// The client reads nothing until all lanes that do not wait have finished.
     ClientWaits,
     /// The same for the server.
@@ -229,6 +239,21 @@ impl Protocol {
 }
 
 impl Lane {
+    /// The priority with which browsers follow a link to a file.
+    pub(super) const DOWNLOAD_PRIORITY: &str = "u=0, i";
+
+    pub(super) fn is_download(&self) -> bool {
+        self.priority.as_deref() == Some(Self::DOWNLOAD_PRIORITY)
+    }
+
+    /// Returns how many copies of the document a response has.
+    pub(super) fn body_copies(&self) -> usize {
+        match self.pace {
+            Some(Pace::ServerRepeats { times, .. }) => 1 + times,
+            _ => 1,
+        }
+    }
+
     pub(super) fn waits_for_others(&self) -> bool {
         matches!(self.pace, Some(Pace::ClientWaits | Pace::ServerWaits))
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyper::Method;
 
-use super::case::{Lane, Precondition};
+use super::case::{Case, Lane, Precondition};
 
 /// One request and its response.
 #[derive(Clone, Debug, Default)]
@@ -52,6 +52,12 @@ pub(super) enum Failure {
 }
 
 impl Exchange {
+    /// Returns `true` if a fault may have delayed it.
+    pub(super) fn met_fault(&self, case: &Case) -> bool {
+        let mut periods = case.faults.iter().map(|fault| fault.period());
+        periods.any(|period| self.overlaps(&(period.start..period.end + RECOVERY)))
+    }
+
     pub(super) fn overlaps(&self, period: &Range<Duration>) -> bool {
         self.started_at < period.end && self.finished_at.is_none_or(|end| end > period.start)
     }
@@ -79,3 +85,6 @@ impl fmt::Display for Failure {
         }
     }
 }
+
+/// Retransmission timers may delay a response this long after a fault.
+const RECOVERY: Duration = Duration::from_secs(3);

@@ -4,11 +4,13 @@
 //! - `run/` runs a case against the binary, in a child process with its own namespaces.
 //! - `history.rs` is what it records. `oracles.rs` and `starvation.rs` judge that.
 //! - `bandwidth.rs` adds a bandwidth limit to some sites.
+//! - `baseline.rs` compares the binary with an earlier build.
 //! - `shrink.rs` reduces a failing case.
 //!
 //! A seed determines the case, but not its timing.
 
 mod bandwidth;
+mod baseline;
 mod case;
 mod generate;
 mod history;
@@ -18,7 +20,7 @@ mod shrink;
 mod starvation;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -28,6 +30,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use testkit::temp_dir::TempDir;
 
+use self::baseline::Baseline;
 use self::case::Case;
 use self::oracles::{Guarantee, Verdict};
 pub(super) use self::run::payload;
@@ -45,6 +48,7 @@ pub(super) struct Search {
     /// A case to run instead of seeds.
     pub(super) case: Option<String>,
     pub(super) only_prints: bool,
+    baseline: Option<PathBuf>,
     jobs: usize,
     shrink_time: Option<Duration>,
 }
@@ -65,20 +69,29 @@ pub(super) fn run(run: &Run) -> Result<Outcome> {
         return Ok(Outcome::Skipped("--print runs nothing".to_owned()));
     }
     let mut report = Report::default();
+    let baseline = search.baseline.as_deref().map(Baseline::probe).transpose()?;
+    if baseline.as_ref().is_some_and(|baseline| !baseline.has_zones_and_limits) {
+        report.add_measurement(
+            "without zones and bandwidth limits, which the baseline lacks".to_owned(),
+        );
+    }
+    let judge = |case: &Case| match &baseline {
+        Some(baseline) => baseline.compare(&run.binary, case),
+        None => run_in_child(&run.binary, case),
+    };
     if let Some(case) = &search.case {
-        let verdict =
-            run_in_child(&run.binary, &serde_json::from_str(case).context("option --case")?)?;
+        let verdict = judge(&serde_json::from_str(case).context("option --case")?)?;
         report.add_measurement(format!("{} requests", verdict.requests));
         for (guarantee, problem) in verdict.violations {
             report.problems.push(format!("violates \"{guarantee}\": {problem}"));
         }
         return Ok(Outcome::Ran(report));
     }
-    for (guarantee, seeds) in search.run_seeds(&run.binary, &mut report) {
+    for (guarantee, seeds) in search.run_seeds(&judge, &mut report) {
         let mut problem = format!("\"{guarantee}\" is violated by the seeds {seeds:?}");
         if let Some(time) = search.shrink_time {
             let fails = |case: &Case| {
-                let violations = run_in_child(&run.binary, case).map(|verdict| verdict.violations);
+                let violations = judge(case).map(|verdict| verdict.violations);
                 violations.is_ok_and(|all| all.iter().any(|(violated, _)| *violated == guarantee))
             };
             let case = generate::case(seeds[0]);
@@ -112,13 +125,16 @@ impl Search {
             both => both,
         };
         let shrink_time = Duration::from_secs(args.take_number("--shrink-seconds", 90, 3600)?);
+        let baseline = args.take_path("--baseline")?;
+        let default_jobs = if baseline.is_some() { 2 } else { 4 };
         Ok(Self {
+            baseline,
             first_seed,
             seed_count,
             duration: Duration::from_secs(seconds),
             case: args.take_value("--case")?,
             only_prints: args.take_flag("--print"),
-            jobs: args.take_number("--jobs", 4, 64)? as usize,
+            jobs: args.take_number("--jobs", default_jobs, 64)? as usize,
             shrink_time: (!args.take_flag("--no-shrink")).then_some(shrink_time),
         })
     }
@@ -138,7 +154,11 @@ impl Search {
     }
 
     /// Prints each violation as it is found. Returns the seeds that violate each guarantee.
-    fn run_seeds(&self, binary: &Path, report: &mut Report) -> BTreeMap<Guarantee, Vec<u64>> {
+    fn run_seeds(
+        &self,
+        judge: &(impl Fn(&Case) -> Result<Verdict> + Sync),
+        report: &mut Report,
+    ) -> BTreeMap<Guarantee, Vec<u64>> {
         let (first_seed, next_seed) = self.seed_source();
         let next_seed = &next_seed;
         let mut failures: BTreeMap<Guarantee, Vec<u64>> = BTreeMap::new();
@@ -150,7 +170,7 @@ impl Search {
             for sender in vec![sender; self.jobs] {
                 scope.spawn(move || {
                     while let Some(seed) = next_seed() {
-                        let _ = sender.send((seed, run_in_child(binary, &generate::case(seed))));
+                        let _ = sender.send((seed, judge(&generate::case(seed))));
                     }
                 });
             }

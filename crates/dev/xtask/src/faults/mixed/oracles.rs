@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::baseline::{self, LaneCost};
 use super::case::Case;
 use super::history::{Exchange, Failure};
 use super::starvation;
@@ -17,6 +18,7 @@ pub(super) enum Guarantee {
     BandwidthLimitsHold,
     NoStarvation,
     EtagsReturn,
+    NoWorseThanBaseline,
 }
 
 /// The result of a case.
@@ -27,6 +29,7 @@ pub(super) struct Verdict {
     pub(super) contended: usize,
     /// The first violation of each guarantee.
     pub(super) violations: Vec<(Guarantee, String)>,
+    pub(super) costs: Vec<LaneCost>,
 }
 
 pub(super) fn judge(case: &Case, history: &[Exchange]) -> Verdict {
@@ -53,7 +56,12 @@ pub(super) fn judge(case: &Case, history: &[Exchange]) -> Verdict {
     violations.extend(check_progress(history).map(|problem| (Guarantee::BodiesProgress, problem)));
     violations.sort_by_key(|(guarantee, _)| *guarantee);
     violations.dedup_by_key(|(guarantee, _)| *guarantee);
-    Verdict { requests: history.len(), contended, violations }
+    Verdict {
+        requests: history.len(),
+        contended,
+        violations,
+        costs: baseline::measure(case, history),
+    }
 }
 
 /// Every request succeeds with the right bytes. The kind of failure tells the guarantee.
@@ -128,6 +136,7 @@ impl fmt::Display for Guarantee {
             Self::BandwidthLimitsHold => "no body exceeds its bandwidth limit",
             Self::NoStarvation => "no response starves",
             Self::EtagsReturn => "a client can return its ETag",
+            Self::NoWorseThanBaseline => "no client is worse off than on the baseline",
         })
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn rivals<'a>(
 
 pub(super) fn check(case: &Case, victim: &Exchange, rivals: &[&Exchange]) -> Option<String> {
     let period = waiting_period(case, victim)?;
-    check_long_rivals(victim, rivals, period).or_else(|| check_gaps(victim, rivals, period))
+    check_downloads(victim, rivals, period).or_else(|| check_gaps(victim, rivals, period))
 }
 
 /// Returns the time in which the proxy could have sent the response.
@@ -33,13 +33,9 @@ fn waiting_period(case: &Case, exchange: &Exchange) -> Option<(Duration, Duratio
         case.site.client_link.is_some() && case.clients[exchange.client].protocol.is_multiplexed();
     let is_far =
         case.server_link().is_some() && exchange.arrivals.iter().any(|arrival| arrival.server == 0);
-    let met_fault = case.faults.iter().any(|fault| {
-        let period = fault.period();
-        exchange.overlaps(&(period.start..period.end + RECOVERY))
-    });
     let is_slow =
         exchange.lane.pace.is_some() || exchange.is_encoded || case.site.bandwidth_limit.is_some();
-    if !has_bottleneck || is_far || met_fault || is_slow {
+    if !has_bottleneck || is_far || exchange.met_fault(case) || is_slow {
         return None;
     }
     let start = if case.site.middlewares.contains(&Middleware::Buffering) {
@@ -50,9 +46,9 @@ fn waiting_period(case: &Case, exchange: &Exchange) -> Option<(Duration, Duratio
     Some((start, exchange.finished_at?))
 }
 
-/// A long response has no precedence, so it cannot get much more than the victim and the short
+/// A download has no precedence, so it cannot get much more than the victim and the other
 /// responses together.
-fn check_long_rivals(
+fn check_downloads(
     victim: &Exchange,
     rivals: &[&Exchange],
     period: (Duration, Duration),
@@ -61,9 +57,8 @@ fn check_long_rivals(
     let shares: Vec<_> = rivals.iter().map(|rival| received(rival, period)).collect();
     let served = own_short + own_long + shares.iter().map(|(short, _)| short).sum::<usize>();
     let long = shares.iter().map(|(_, long)| *long).max()?;
-    (long > LONG_RATIO_MAX * served + IN_FLIGHT_BYTES).then(|| {
-        format!("waited for {long} bytes of a long response; it and all short ones got {served}")
-    })
+    (long > LONG_RATIO_MAX * served + IN_FLIGHT_BYTES)
+        .then(|| format!("waited for {long} bytes of a download; it and all others got {served}"))
 }
 
 /// Even the least urgent response gets a turn now and then.
@@ -90,13 +85,14 @@ fn check_gaps(
         .then(|| format!("got nothing while {gap} bytes passed, among {streams} streams"))
 }
 
-/// Returns the bytes received in a period: while the response was short, and once it was long.
+/// Returns the bytes received in a period: while it had its precedence, and as a long download.
 fn received(exchange: &Exchange, (start, end): (Duration, Duration)) -> (usize, usize) {
     let mut offset = 0;
     let mut short = 0;
     let mut long = 0;
     for (time, bytes) in &exchange.chunks {
-        match ((start..=end).contains(time), offset < SHORT_BYTES_MAX) {
+        let has_precedence = offset < SHORT_BYTES_MAX || !exchange.lane.is_download();
+        match ((start..=end).contains(time), has_precedence) {
             (true, true) => short += bytes,
             (true, false) => long += bytes,
             (false, _) => {}
@@ -112,12 +108,11 @@ const SHORT_BYTES_MAX: usize = 2 << 20;
 const IN_FLIGHT_BYTES: usize = 1 << 20;
 const LONG_RATIO_MAX: usize = 3;
 const GAP_BYTES_PER_STREAM: usize = 512 << 10;
-/// Retransmission timers may delay a response this long after a fault.
-const RECOVERY: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::mixed::case::Lane;
 
     /// Checks a connection that delivers 100 kB per character. `v` is the victim, which waits from
     /// `|` on. Each other letter is a rival.
@@ -129,19 +124,21 @@ mod tests {
                 order.match_indices(name).map(|(index, _)| (time(index), 100_000)).collect();
             let head_at = chunks.first().map(|(time, _)| *time);
             let finished_at = chunks.last().map(|(time, _)| *time);
-            Exchange { chunks, head_at, finished_at, ..Exchange::default() }
+            let priority = Some(Lane::DOWNLOAD_PRIORITY.to_owned());
+            let lane = Lane { priority, ..Lane::default() };
+            Exchange { lane, chunks, head_at, finished_at, ..Exchange::default() }
         };
         let victim = response('v');
         let rivals = ['a', 'b', 'c'].map(response);
         let rivals: Vec<_> = rivals.iter().filter(|rival| rival.head_at.is_some()).collect();
         let period = (time(order.find('|').expect("a start")), time(order.len()));
-        let problem = check_long_rivals(&victim, &rivals, period)
+        let problem = check_downloads(&victim, &rivals, period)
             .or_else(|| check_gaps(&victim, &rivals, period));
         assert_eq!(problem.is_some(), is_starved, "{problem:?}");
     }
 
     #[test]
-    fn long_response_monopolizing_the_link_is_starvation() {
+    fn download_monopolizing_the_link_is_starvation() {
         let long = "a".repeat(25);
         check(&format!("{long}|{}", "av".repeat(30)), false);
         check(&format!("{long}|{}", "aaaaaaaaaav".repeat(4)), true);

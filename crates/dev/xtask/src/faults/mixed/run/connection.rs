@@ -36,14 +36,16 @@ impl Connection {
     pub(super) async fn open(client: &Client, site: &Site, proxy: EntryPoints) -> Result<Self> {
         let window = if client.has_small_window { 64 << 10 } else { 6 << 20 };
         match client.protocol {
-            Protocol::Http1 => Self::http1(connect(proxy.plain).await?).await,
-            Protocol::Http1Tls => Self::http1(connect_tls(proxy.tls, "http/1.1").await?).await,
-            Protocol::Http2 => Self::http2(connect_tls(proxy.tls, "h2").await?, window).await,
+            Protocol::Http1 => Self::http1(connect(proxy.plain, site).await?).await,
+            Protocol::Http1Tls => {
+                Self::http1(connect_tls(proxy.tls, site, "http/1.1").await?).await
+            }
+            Protocol::Http2 => Self::http2(connect_tls(proxy.tls, site, "h2").await?, window).await,
             Protocol::Http3 => Ok(Self::Http3(Http3Connection::open(proxy.tls, window).await?)),
             Protocol::Tcp if site.has_http2_servers => {
-                Self::http2(connect(proxy.tcp).await?, window).await
+                Self::http2(connect(proxy.tcp, site).await?, window).await
             }
-            Protocol::Tcp => Self::http1(connect(proxy.tcp).await?).await,
+            Protocol::Tcp => Self::http1(connect(proxy.tcp, site).await?).await,
         }
     }
 
@@ -106,15 +108,20 @@ impl ResponseBody {
     }
 }
 
-async fn connect(address: SocketAddr) -> Result<TcpStream> {
+async fn connect(address: SocketAddr, site: &Site) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
-    // The oracle for starvation needs a bound on the bytes in flight.
-    socket.set_recv_buffer_size(128 << 10)?;
+    if site.has_small_buffers {
+        socket.set_recv_buffer_size(128 << 10)?;
+    }
     socket.set_nodelay(true)?;
     Ok(socket.connect(address).await?)
 }
 
-async fn connect_tls(address: SocketAddr, protocol: &str) -> Result<TlsStream<TcpStream>> {
+async fn connect_tls(
+    address: SocketAddr,
+    site: &Site,
+    protocol: &str,
+) -> Result<TlsStream<TcpStream>> {
     let connector = TlsConnector::from(Arc::new(tls_config(protocol)?));
-    Ok(connector.connect(HOST.try_into()?, connect(address).await?).await?)
+    Ok(connector.connect(HOST.try_into()?, connect(address, site).await?).await?)
 }

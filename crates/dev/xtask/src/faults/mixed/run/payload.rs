@@ -21,16 +21,30 @@ pub(super) struct Payload {
     has_length: bool,
     /// The total size, if the body is sent slowly.
     paced_bytes: Option<usize>,
+    /// The pause before each remaining repetition.
+    repetitions: Vec<Duration>,
     delay: Option<Pin<Box<Sleep>>>,
 }
 
 impl Payload {
     pub(super) fn new(key: usize, range: Range<usize>) -> Self {
-        Self { key, remaining: range, has_length: true, paced_bytes: None, delay: None }
+        Self {
+            key,
+            remaining: range,
+            has_length: true,
+            paced_bytes: None,
+            repetitions: Vec::new(),
+            delay: None,
+        }
     }
 
     pub(super) fn hide_length(&mut self) {
         self.has_length = false;
+    }
+
+    pub(super) fn repeat(&mut self, times: usize, pause: Duration) {
+        self.hide_length();
+        self.repetitions = vec![pause; times];
     }
 
     pub(super) fn slow_down(&mut self) {
@@ -55,6 +69,12 @@ impl Body for Payload {
         let chunk = text_at(self.key, self.remaining.start, self.remaining.len().min(CHUNK_BYTES));
         self.remaining.start += chunk.len();
         self.delay = self.paced_bytes.map(|total| Box::pin(sleep(slow_delay(chunk.len(), total))));
+        if self.remaining.is_empty()
+            && let Some(pause) = self.repetitions.pop()
+        {
+            self.remaining.start = 0;
+            self.delay = Some(Box::pin(sleep(pause)));
+        }
         Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(chunk)))))
     }
 

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use anyhow::Result;
 use hyper::body::Incoming;
@@ -124,12 +125,13 @@ impl Server {
         let size = lane.download_bytes;
         let (status, start) = evaluate(head, &tag(*version), size);
         *version += usize::from(status == 200 && !head.method.is_safe());
+        let media_type = if lane.body_copies() > 1 { "text/event-stream" } else { "text/plain" };
         let mut response = Response::builder()
             .status(status)
             .header(SERVER_HEADER, self.index)
             .header("etag", tag(*version))
             .header("accept-ranges", "bytes")
-            .header("content-type", "text/plain");
+            .header("content-type", media_type);
         if status == 206 {
             response =
                 response.header("content-range", format!("bytes {start}-{}/{size}", size - 1));
@@ -138,8 +140,12 @@ impl Server {
         if lane.is_chunked {
             body.hide_length();
         }
-        if lane.pace == Some(Pace::ServerWritesSlowly) {
-            body.slow_down();
+        match lane.pace {
+            Some(Pace::ServerWritesSlowly) => body.slow_down(),
+            Some(Pace::ServerRepeats { times, pause_ms }) => {
+                body.repeat(times, Duration::from_millis(pause_ms))
+            }
+            _ => {}
         }
         Ok(response.body(body)?)
     }

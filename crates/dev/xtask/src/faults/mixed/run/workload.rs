@@ -197,7 +197,7 @@ impl Session<'_> {
         });
         let result = match self.transfer(id, &plan).await {
             Err(error) => Err(Failure::Transport(format!("{error:#}"))),
-            Ok(response) => response.verify(&plan, self.lane.download_bytes).map(|()| response),
+            Ok(response) => response.verify(&plan, &self.lane).map(|()| response),
         };
         recorder.update(id, |exchange| {
             exchange.finished_at = Some(recorder.now());
@@ -262,6 +262,7 @@ impl Session<'_> {
             Some(("accept-encoding", plan.encoding.unwrap_or("identity").to_owned())),
             self.agent.cookie.clone().map(|cookie| ("cookie", cookie)),
             self.lane.priority.clone().map(|priority| ("priority", priority)),
+            self.lane.destination.clone().map(|destination| ("sec-fetch-dest", destination)),
             plan.resumes.map(|first| ("range", format!("bytes={}-", first.first_half().len()))),
             condition,
         ];
@@ -285,7 +286,7 @@ impl Session<'_> {
 }
 
 impl Received {
-    fn verify(&self, plan: &Plan<'_>, size: usize) -> Result<(), Failure> {
+    fn verify(&self, plan: &Plan<'_>, lane: &Lane) -> Result<(), Failure> {
         if !plan.expected_statuses.contains(&self.status) {
             return Err(Failure::UnexpectedStatus(self.status));
         }
@@ -301,7 +302,9 @@ impl Received {
             Some(encoding) => decompress(encoding, &bytes).ok_or(Failure::WrongBody)?,
             None => bytes,
         };
-        let is_right = content.len() == size && payload::matches(self.document, 0, &content);
+        let size = lane.download_bytes;
+        let is_right = content.len() == size * lane.body_copies()
+            && content.chunks(size.max(1)).all(|copy| payload::matches(self.document, 0, copy));
         if is_right { Ok(()) } else { Err(Failure::WrongBody) }
     }
 
