@@ -45,7 +45,8 @@ impl EncoderPermit {
     pub(super) fn try_new(encoding: Encoding) -> Option<Self> {
         let encoder_bytes = match encoding {
             Encoding::Gzip => return Some(Self::GZIP),
-            Encoding::Brotli => 1280 << 10,
+            // It starts at a third of this, and grows with the pieces between two flushes.
+            Encoding::Brotli => 3584 << 10,
             Encoding::Zstd => 384 << 10,
         };
         Some(Self { encoding, _reservation: Some(ENCODER_POOL.try_reserve(encoder_bytes)?) })
