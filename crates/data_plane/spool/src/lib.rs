@@ -46,7 +46,7 @@ pub use self::memory_pool::{
 };
 pub use self::page::PageSpool;
 pub use self::read_ahead::read_ahead;
-pub use self::spare_pool::{SparePool, SpareReservation};
+pub use self::spare_pool::{SparePool, SpareReservation, spare_bytes};
 use self::temp_file::{DiskQuota, SpoolFile, append};
 pub use self::upload::spool_upload;
 use self::writer::SpoolWriter;

@@ -64,7 +64,8 @@ impl Drop for SpareReservation {
     }
 }
 
-fn spare_bytes() -> usize {
+/// Returns the capacity of [`SparePool::of_free_memory`].
+pub fn spare_bytes() -> usize {
     if MemoryPressure::LimitCredit.is_reached() {
         return 0;
     }

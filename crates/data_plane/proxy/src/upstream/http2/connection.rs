@@ -238,8 +238,8 @@ impl Connection {
     }
 
     /// Returns the round-trip time to the server. It is known before the first response.
-    pub(super) fn round_trip(&self) -> Duration {
-        self.socket.upgrade().and_then(|socket| socket.lock().round_trip).unwrap_or_default()
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        self.socket.upgrade()?.lock().round_trip
     }
 
     /// Returns `true` if requests have long been waiting for any byte from the server.

@@ -15,5 +15,6 @@ mod send;
 mod socket_io;
 mod stream_window;
 pub(super) mod takeover;
+mod unread_data;
 
 pub(crate) use self::send::forward;

@@ -177,7 +177,7 @@ impl Http2Pool {
         let responsive = usable().find(|connection| !connection.is_stalled());
         let connection = responsive.or_else(|| usable().nth(STALLED_MAX - 1))?;
         let is_reused = connection.acquire_stream();
-        let head_start = reserve_head_start();
+        let head_start = reserve_head_start(connection.round_trip());
         Some(StreamSlot {
             connection: Rc::clone(connection),
             pool: Rc::clone(self),

@@ -15,6 +15,7 @@ use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
 use crate::upstream::http2::pool::StreamSlot;
 use crate::upstream::http2::request_body::{Http2Upload, Http2UploadError};
 use crate::upstream::http2::stream_window::StreamWindow;
+use crate::upstream::http2::unread_data::UnreadData;
 
 /// Reads a response body while it continues to send the request body. Dropping it early resets the
 /// stream.
@@ -24,7 +25,10 @@ pub(super) struct Http2ResponseBody {
     remaining_length: Option<u64>,
     /// A chunk that arrived with the head.
     first_chunk: Bytes,
+    unread: UnreadData,
     has_more_data: bool,
+    /// A failure that follows the unread data.
+    data_error: Option<h2::Error>,
     window: StreamWindow,
     upload: Option<Http2Upload>,
     deadlines: Option<Box<AttemptDeadlines>>,
@@ -42,13 +46,16 @@ impl Http2ResponseBody {
         mut slot: StreamSlot,
         deadlines: Option<Box<AttemptDeadlines>>,
     ) -> Self {
-        let window = StreamWindow::new(slot.head_start.take(), slot.connection.round_trip());
+        let round_trip = slot.connection.round_trip().unwrap_or_default();
+        let window = StreamWindow::new(slot.head_start.take(), round_trip);
         let slot = Some(slot);
         let body = Self {
             stream,
             remaining_length,
             first_chunk,
+            unread: UnreadData::default(),
             has_more_data: true,
+            data_error: None,
             window,
             upload,
             deadlines,
@@ -86,6 +93,44 @@ impl Http2ResponseBody {
         data
     }
 
+    /// Continues the upload, and watches the deadline of the whole attempt.
+    fn poll_request(&mut self, context: &mut Context<'_>) {
+        if let Some(deadlines) = &self.deadlines
+            && !self.stream.is_end_stream()
+            && let Poll::Ready(reason) = deadlines.poll_total(context)
+        {
+            self.error = Some(BodyError::UpstreamTimedOut(reason));
+        }
+        if let Some(upload) = &mut self.upload
+            && !upload.is_awaiting_continue()
+            && let Poll::Ready(result) = upload.poll(context)
+        {
+            self.upload = None;
+            // The response continues if the server stopped reading (RFC 9113, 8.1), but not if the
+            // client's body failed.
+            if let Err(Http2UploadError::Client(_)) = result {
+                self.slot = None;
+                self.error = Some(BodyError::ClientLeft);
+            }
+        }
+    }
+
+    /// Takes the next data from `h2`. Returns `None` at its end, also after a failure.
+    fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        if self.has_more_data
+            && let Some(data) = ready!(self.stream.poll_data(context))
+        {
+            // This releases only the connection's capacity. The stream's follows the reader.
+            let flow_control = self.stream.flow_control();
+            match data.and_then(|data| flow_control.release_capacity(data.len()).map(|()| data)) {
+                Ok(data) => return Poll::Ready(Some(data)),
+                Err(error) => self.data_error = Some(error),
+            }
+        }
+        self.has_more_data = false;
+        Poll::Ready(None)
+    }
+
     fn poll_next(
         &mut self,
         context: &mut Context<'_>,
@@ -94,14 +139,15 @@ impl Http2ResponseBody {
             let data = std::mem::take(&mut self.first_chunk);
             return Poll::Ready(Some(Ok(BodyFrame::Data(self.record_consumed(data)))));
         }
-        if self.has_more_data {
-            if let Some(data) = ready!(self.stream.poll_data(context)) {
-                let data = data?;
-                // The caller consumes the data, so release the connection's capacity.
-                self.stream.flow_control().release_capacity(data.len())?;
-                return Poll::Ready(Some(Ok(BodyFrame::Data(self.record_consumed(data)))));
-            }
-            self.has_more_data = false;
+        let data = match self.unread.pop() {
+            None => ready!(self.poll_data(context)),
+            unread => unread,
+        };
+        if let Some(data) = data {
+            return Poll::Ready(Some(Ok(BodyFrame::Data(self.record_consumed(data)))));
+        }
+        if let Some(error) = self.data_error.take() {
+            return Poll::Ready(Some(Err(error)));
         }
         Poll::Ready(ready!(self.stream.poll_trailers(context))?.map(|trailers| {
             let mut trailers = HeaderList::from(trailers);
@@ -116,7 +162,7 @@ impl BodyStream for Http2ResponseBody {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
-        self.poll_upload(context);
+        self.poll_request(context);
         if let Some(error) = self.error {
             return Poll::Ready(Some(Err(error)));
         }
@@ -135,23 +181,9 @@ impl BodyStream for Http2ResponseBody {
     }
 
     fn poll_upload(&mut self, context: &mut Context<'_>) {
-        if let Some(deadlines) = &self.deadlines
-            && !self.stream.is_end_stream()
-            && let Poll::Ready(reason) = deadlines.poll_total(context)
-        {
-            self.error = Some(BodyError::UpstreamTimedOut(reason));
-        }
-        if let Some(upload) = &mut self.upload
-            && !upload.is_awaiting_continue()
-            && let Poll::Ready(result) = upload.poll(context)
-        {
-            self.upload = None;
-            // The response continues if the server stopped reading (RFC 9113, 8.1), but not if the
-            // client's body failed.
-            if let Err(Http2UploadError::Client(_)) = result {
-                self.slot = None;
-                self.error = Some(BodyError::ClientLeft);
-            }
+        self.poll_request(context);
+        while let Poll::Ready(Some(data)) = self.poll_data(context) {
+            self.unread.push(data);
         }
     }
 }

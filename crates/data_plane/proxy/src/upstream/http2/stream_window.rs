@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use spool::{SparePool, SpareReservation};
+use spool::{SparePool, SpareReservation, spare_bytes};
 
 use crate::flow_control::{INITIAL_WINDOW, Reservation, WindowEstimator};
 
@@ -20,8 +20,10 @@ pub(super) struct StreamWindow {
 }
 
 /// Reserves [`HEAD_START_BYTES`] for a new stream.
-pub(super) fn reserve_head_start() -> Option<SpareReservation> {
-    HEAD_START_POOL.try_reserve(HEAD_START_BYTES as usize)
+pub(super) fn reserve_head_start(round_trip: Option<Duration>) -> Option<SpareReservation> {
+    let is_nearby = round_trip.is_some_and(|time| time < GROWTH_ROUND_TRIP_MIN);
+    let pool = if is_nearby { &NEARBY_HEAD_START_POOL } else { &HEAD_START_POOL };
+    pool.try_reserve(HEAD_START_BYTES as usize)
 }
 
 impl StreamWindow {
@@ -68,6 +70,8 @@ const USUAL_WINDOW: u32 = 1 << 20;
 pub(super) const HEAD_START_BYTES: u32 = USUAL_WINDOW - INITIAL_WINDOW;
 /// Separate from the budget for growth, because idle streams hold it too.
 static HEAD_START_POOL: SparePool = SparePool::of_free_memory();
+/// A nearby server gains little, so a small container keeps its memory for more clients.
+static NEARBY_HEAD_START_POOL: SparePool = SparePool::with_capacity(|| spare_bytes() / 4);
 /// On a shorter path, the usual window allows several Gbit/s.
 const GROWTH_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
 
@@ -101,12 +105,12 @@ mod tests {
 
     #[test]
     fn the_window_for_a_nearby_upstream_does_not_grow() {
-        assert_eq!(size_after(reserve_head_start(), 1, &[(80, u32::MAX)]), USUAL_WINDOW);
+        assert_eq!(size_after(reserve_head_start(None), 1, &[(80, u32::MAX)]), USUAL_WINDOW);
     }
 
     #[test]
     fn a_fast_reader_gets_the_largest_window_in_two_round_trips() {
-        assert_eq!(size_after(reserve_head_start(), 5, &[(2, u32::MAX)]), 16 << 20);
+        assert_eq!(size_after(reserve_head_start(None), 5, &[(2, u32::MAX)]), 16 << 20);
     }
 
     #[test]
