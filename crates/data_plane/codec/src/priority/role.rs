@@ -36,6 +36,10 @@ impl ResponseRole {
             let mut parts = headers.media_type().split(|byte| b"/+-".contains(byte));
             parts.any(|part| words.iter().any(|word| part.eq_ignore_ascii_case(word.as_bytes())))
         };
+        let has_main_type = |words: &[&str]| {
+            let main = headers.media_type().split(|byte| *byte == b'/').next().unwrap_or_default();
+            words.iter().any(|word| main.eq_ignore_ascii_case(word.as_bytes()))
+        };
         if is_attachment(headers) {
             Self::Download
         } else if has_type(&["html", "xhtml"]) {
@@ -44,7 +48,9 @@ impl ResponseRole {
             Self::Download
         } else if has_type(&["javascript", "css", "font"]) {
             Self::Blocking
-        } else if has_type(&["text", "json", "xml", "wasm", "image", "video", "audio"]) {
+        } else if has_type(&["json", "xml", "wasm"])
+            || has_main_type(&["text", "image", "video", "audio"])
+        {
             Self::Content
         } else {
             Self::Opaque

@@ -260,6 +260,8 @@ mod tests {
     #[test]
     fn fetched_binary_data_becomes_a_download_after_2_mib() {
         check(long("u=1, i", "empty", &[BINARY]), short("i", "image"), [15, 1]);
+        let disk_image = ("content-type", "application/x-iso9660-image");
+        check(long("u=1, i", "empty", &[disk_image]), short("i", "image"), [15, 1]);
     }
 
     #[test]
