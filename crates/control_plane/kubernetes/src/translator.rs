@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
 use config::dynamic::{
-    CertificateAndStores, Middleware, Router, Service, StaticResponse, TlsCertificate,
-    WeightedRoundRobin, WeightedService,
+    CertificateAndStores, Configuration, Middleware, Router, Service, StaticResponse,
+    TlsCertificate, WeightedRoundRobin, WeightedService,
 };
 use config::{Diagnostic, SourceLocation};
 use foldhash::{HashMap, HashMapExt};
@@ -136,7 +136,7 @@ struct CachedTranslation {
     statuses: Vec<StatusUpdate>,
     managed_objects: Vec<ManagedObject>,
     entry_points: EntryPointsByName,
-    /// A kind that a route needs, and that the role denies in all namespaces.
+    /// A kind that it needs, and that the role denies in all namespaces.
     denied_kind: Option<Kind>,
 }
 
@@ -215,7 +215,15 @@ impl<T: Translator> TranslationCache<T> {
 
     /// Returns a kind that a route needs, and that the role denies in all namespaces.
     pub(crate) fn denied_kind(&self) -> Option<Kind> {
-        self.parts.values().filter_map(|known| known.translation.denied_kind).min()
+        let translations = || self.parts.values().map(|known| &known.translation);
+        translations().find_map(|it| it.denied_kind)?;
+        let routed = routed_services(translations().map(|it| &it.content.configuration).collect());
+        let is_routed = |translation: &&CachedTranslation| {
+            let Configuration { http, tcp, udp, .. } = &translation.content.configuration;
+            http.routers.len() + tcp.routers.len() + udp.routers.len() > 0
+                || http.services.keys().any(|name| routed.contains(name.as_str()))
+        };
+        translations().filter(is_routed).filter_map(|it| it.denied_kind).min()
     }
 
     /// Returns the objects to create in the cluster.
@@ -249,12 +257,29 @@ impl CachedTranslation {
         let TranslationOutput { mut content, statuses, managed_objects, entry_points } =
             translator.translate(&view, part);
         content.diagnostics.extend(view.take_warnings());
-        let denied_list = view.needed_denied_list().filter(|list| list.is_denied_everywhere);
-        let denied_kind = denied_list.map(|list| list.kind);
+        let denied_kind = view.denied_kind();
         let (content, dependencies) =
             (Arc::new(content), view.into_dependencies().into_iter().collect());
         Self { dependencies, content, statuses, managed_objects, entry_points, denied_kind }
     }
+}
+
+/// Returns the names of the HTTP services that a router leads to, without their providers.
+fn routed_services(parts: Vec<&Configuration>) -> HashSet<&str> {
+    let services = parts.iter().flat_map(|part| part.http.services.iter());
+    let services: HashMap<&str, _> = services.map(|(name, it)| (name.as_str(), it)).collect();
+    let routers = parts.iter().flat_map(|part| part.http.routers.values());
+    let mut pending: Vec<&str> = routers.map(|router| router.service.as_str()).collect();
+    let mut routed = HashSet::new();
+    while let Some(reference) = pending.pop() {
+        let name = reference.split_once('@').map_or(reference, |(name, _)| name);
+        if routed.insert(name)
+            && let Some(service) = services.get(name)
+        {
+            pending.extend(service.children());
+        }
+    }
+    routed
 }
 
 /// A service that runs middlewares and then forwards to `target`, which another object defines.

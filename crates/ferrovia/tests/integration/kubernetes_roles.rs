@@ -22,7 +22,7 @@ fn native_lb_needs_no_endpoint_slices() {
     cluster.add_ingress("pods.test", "/", "pods", json!({}));
     cluster.add_ingress("later.test", "/", "native", json!({}));
     proxy.wait_for_response("later.test", "pod");
-    assert_eq!([proxy.body_or_status("pods.test"), ping(&proxy)], ["404", "200"]);
+    assert_eq!([proxy.body_or_status("pods.test"), ping(&proxy)], ["503", "200"]);
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn node_is_unready_until_the_role_allows_what_a_route_needs() {
     let proxy = cluster.start_proxy();
     proxy.wait_for_response("native.test", "pod");
     eventually_within("the cause", TIMEOUT, || proxy.log().contains("cannot list endpointslices"));
-    assert_eq!([proxy.body_or_status("pods.test"), ping(&proxy)], ["404", "503"]);
+    assert_eq!([proxy.body_or_status("pods.test"), ping(&proxy)], ["503", "503"]);
 
     cluster.api.deny_resources(&[]);
     wait_until_ready(&proxy);
@@ -65,7 +65,7 @@ fn route_to_another_provider_needs_no_services() {
     cluster.apply("ingressroutes", "both", json!({"routes": routes}));
     let proxy = cluster.start_proxy();
     proxy.wait_for_response("noop.test", "418");
-    assert_eq!([proxy.body_or_status("pods.test"), ping(&proxy)], ["404", "503"]);
+    assert_eq!([proxy.body_or_status("pods.test"), ping(&proxy)], ["503", "503"]);
 }
 
 #[test]
@@ -84,7 +84,28 @@ fn held_back_route_with_an_allowlist_fails_closed() {
     let mut proxy = cluster.start_proxy();
     proxy.wait_for_config(&["shop-office@kubernetescrd"], &[]);
     proxy.wait_for_response("a.test", "pod");
-    assert_eq!(["/admin", "/staff"].map(|path| proxy.get("a.test", path).0), ["404", "404"]);
+    assert_eq!(["/admin", "/staff"].map(|path| proxy.get("a.test", path).0), ["403", "403"]);
+}
+
+#[test]
+fn traefik_service_keeps_its_allowlist_and_delays_readiness_only_while_a_route_uses_it() {
+    let cluster = Cluster::denying("endpointslices");
+    cluster.apply("middlewares", "office", json!({"ipAllowList": {"sourceRange": ["192.0.2.1"]}}));
+    let member = json!({"name": "pods", "port": "http", "middlewares": [{"name": "office"}]});
+    cluster.apply("traefikservices", "admin", json!({"weighted": {"services": [member]}}));
+    let route = json!({
+        "match": "Host(`a.test`) && PathPrefix(`/admin`)",
+        "services": [{"kind": "TraefikService", "name": "admin"}],
+    });
+    cluster.apply("ingressroutes", "admin", json!({"routes": [route]}));
+    cluster.add_ingress("a.test", "/", "native", json!({}));
+    let mut proxy = cluster.start_proxy();
+    proxy.wait_for_config(&["shop-office@kubernetescrd"], &[]);
+    proxy.wait_for_response("a.test", "pod");
+    assert_eq!([proxy.get("a.test", "/admin").0, ping(&proxy)], ["403", "503"]);
+
+    cluster.api.delete("ingressroutes", "shop/admin");
+    wait_until_ready(&proxy);
 }
 
 #[test]
@@ -161,7 +182,7 @@ impl Cluster {
     }
 
     fn start_proxy(&self) -> RunningProxy {
-        // A route without servers is then left out, so that a broader one could take its requests.
+        // A route without ready pods is then left out, so that a broader one could take its requests.
         let access = json!({
             "endpoint": format!("http://{}", self.api.address),
             "token": TOKEN,

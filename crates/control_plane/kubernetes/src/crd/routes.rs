@@ -138,18 +138,15 @@ impl CrdTranslation<'_> {
         }
         let name = self.naming.router_name(object, index, &route.r#match);
         let is_protected = services.iter().any(|service| service.child("middlewares").is_some());
-        let has_tls_options = common.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
         let service = match self.add_route_services(services, (&name, index), &place) {
             Ok(service) => service,
             Err(refusal) if is_protected || refusal.unknown_key().is_some() => {
                 self.fail_closed(index, &node, common);
                 return Err(refusal);
             }
-            // The router refers to a missing service. It fails closed if it controls access.
-            Err(refusal)
-                if !route.middlewares.is_empty()
-                    || has_tls_options && self.view.needed_denied_list().is_some() =>
-            {
+            // The router refers to a missing service. It fails closed if one of its middlewares
+            // controls access.
+            Err(refusal) if !route.middlewares.is_empty() => {
                 self.report(refusal);
                 self.naming.single_service_name(&name)
             }

@@ -170,7 +170,8 @@ impl CrdTranslation<'_> {
             node_port_lb: reference.node_port_lb,
         };
         let found = self.resolve_servers(node, TrafficKind::Http, &target)?;
-        if reference.health_check.is_some() && !found.service.is_external_name() {
+        if reference.health_check.is_some() && !found.is_denied && !found.service.is_external_name()
+        {
             let problem = format!(
                 "healthCheck is not supported for Service {namespace}/{}, which is not of type ExternalName",
                 target.name
@@ -251,10 +252,7 @@ impl CrdTranslation<'_> {
             let found = self.diagnostic_at(&node.location, lacks.to_string());
             if hint.is_empty() { found } else { found.with_hint(hint) }
         })?;
-        if found.servers.is_empty() && !self.settings.allow_empty_services {
-            if let Some(denial) = found.denial {
-                return Err(self.diagnostic_at(&node.location, denial));
-            }
+        if found.servers.is_empty() && !found.is_denied && !self.settings.allow_empty_services {
             let problem = format!("no pod of Service {namespace}/{name} is ready");
             let hint =
                 "set providers.kubernetesCRD.allowEmptyServices to return 503 instead of 404";

@@ -187,12 +187,8 @@ impl IngressRouterBuilder<'_> {
         let namespace = &*self.object.namespace;
         let name = normalize_name(&format!("{namespace}-{}-{}", backend.name, backend.port()));
         let name = self.view.service_name(name, (Kind::Service, namespace, &*backend.name));
-        let service = self.add_service(&name, backend, field);
-        let has_tls_options = annotations.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
-        let may_control_access =
-            has_middlewares || has_tls_options && self.view.needed_denied_list().is_some();
-        // A router with a missing service fails closed if it controls access.
-        service.or(may_control_access.then_some(name))
+        // A router with a missing service fails closed if one of its middlewares controls access.
+        self.add_service(&name, backend, field).or(has_middlewares.then_some(name))
     }
 
     /// Adds the service of a path and returns its name, if it can be resolved.
@@ -219,10 +215,11 @@ impl IngressRouterBuilder<'_> {
         };
         let found = self.view.resolve_servers(namespace, &backend.name, &backend.port(), balancing);
         let found = found.map_err(|lacks| lacks.to_string()).and_then(|found| {
-            match found.servers.is_empty() && !self.settings.allow_empty_services {
-                true => Err(found
-                    .denial
-                    .unwrap_or_else(|| format!("no pod of Service {} is ready", backend.name))),
+            match found.servers.is_empty()
+                && !found.is_denied
+                && !self.settings.allow_empty_services
+            {
+                true => Err(format!("no pod of Service {} is ready", backend.name)),
                 false => Ok(found),
             }
         });

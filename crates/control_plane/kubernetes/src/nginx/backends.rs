@@ -48,7 +48,7 @@ pub(super) fn resolve(
                 || found.port.app_protocol.is_some_and(|it| it.eq_ignore_ascii_case("https"));
             return BackendEndpoints { servers: found.servers, error: None, is_tls_port };
         }
-        Ok(found) => found.denial,
+        Ok(_) => None,
         Err(problem) => Some(problem),
     };
     let other = ingress.nginx_annotation("default-backend").filter(|name| *name != backend.name);

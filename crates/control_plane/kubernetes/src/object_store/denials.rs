@@ -12,22 +12,20 @@ pub(crate) struct DeniedList {
     pub(crate) is_denied_everywhere: bool,
 }
 
-impl<'a> ClusterView<'a> {
-    /// Returns the cause if a route found no object of this kind because its list is denied. The
-    /// route then counts as held back.
-    pub(crate) fn check_denied(&self, kind: Kind, namespace: &str) -> Option<String> {
-        let lists = &self.cluster.denied_lists;
-        let index = lists.iter().position(|list| {
+impl ClusterView<'_> {
+    /// Returns `true` if a lookup of servers found nothing because its list is denied.
+    pub(super) fn check_denied(&self, kind: Kind, namespace: &str) -> bool {
+        let list = self.cluster.denied_lists.iter().find(|list| {
             list.kind == kind && (list.namespace.is_empty() || list.namespace == namespace)
-        })?;
-        if lists[index].is_denied_everywhere || self.needed_denied_list.get().is_none() {
-            self.needed_denied_list.set(Some(index));
+        });
+        if list.is_some_and(|list| list.is_denied_everywhere) {
+            self.denied_kind.set(Some(kind));
         }
-        Some(format!("no permission to list {} in namespace {namespace}", kind.plural()))
+        list.is_some()
     }
 
-    /// Returns a denied list that holds back a route of this translation.
-    pub(crate) fn needed_denied_list(&self) -> Option<&'a DeniedList> {
-        self.cluster.denied_lists.get(self.needed_denied_list.get()?)
+    /// Returns a kind that this translation needs, and that the role denies in all namespaces.
+    pub(crate) fn denied_kind(&self) -> Option<Kind> {
+        self.denied_kind.get()
     }
 }

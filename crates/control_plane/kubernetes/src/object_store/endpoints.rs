@@ -65,8 +65,9 @@ pub(crate) struct ResolvedPort<'a> {
     pub(crate) service: &'a Service,
     /// Empty if no pod is ready.
     pub(crate) servers: Vec<UpstreamAddress>,
-    /// Why the pods are unknown, if the role cannot list them.
-    pub(crate) denial: Option<String>,
+    /// Whether the role hides the servers. The route must then stay, with its access control:
+    /// otherwise a broader one would take its requests.
+    pub(crate) is_denied: bool,
 }
 
 /// The reason why a Service cannot be resolved. Each variant holds a user-facing message.
@@ -103,12 +104,14 @@ impl<'a> ClusterView<'a> {
         let id = object_id(namespace, name);
         let object = self.get(Kind::Service, namespace, name);
         let Some(service) = object.and_then(|object| object.as_service()) else {
-            if self.is_partial() {
-                return Ok(placeholder_port(name, port));
+            if self.check_denied(Kind::Service, namespace) {
+                let placeholder = placeholder_port(name, port);
+                return Ok(ResolvedPort { servers: Vec::new(), is_denied: true, ..placeholder });
             }
-            let denial = self.check_denied(Kind::Service, namespace);
-            let message = denial.unwrap_or_else(|| format!("Service {id} not found"));
-            return Err(ServiceResolveError::Service(message));
+            return match self.is_partial() {
+                true => Ok(placeholder_port(name, port)),
+                false => Err(ServiceResolveError::Service(format!("Service {id} not found"))),
+            };
         };
         let known = service.find_port(port).cloned();
         let port = match (known, port) {
@@ -143,11 +146,8 @@ impl<'a> ClusterView<'a> {
         } else {
             self.pod_addresses(namespace, name, &port.name, options.protocol)
         };
-        let denial = match servers.is_empty() {
-            true => self.check_denied(Kind::EndpointSlice, namespace),
-            false => None,
-        };
-        Ok(ResolvedPort { port, service, servers, denial })
+        let is_denied = servers.is_empty() && self.check_denied(Kind::EndpointSlice, namespace);
+        Ok(ResolvedPort { port, service, servers, is_denied })
     }
 
     /// Returns the serving pods. As with kube-proxy, if all are terminating they keep receiving
@@ -222,7 +222,7 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-/// Returns a placeholder for a Service that is not in the manifest files.
+/// Returns a placeholder for a Service that is denied, or not in the manifest files.
 fn placeholder_port(name: &str, port: &ServicePortRef) -> ResolvedPort<'static> {
     static EMPTY_SERVICE: LazyLock<Service> = LazyLock::new(Service::default);
     let port = match port {
@@ -235,7 +235,7 @@ fn placeholder_port(name: &str, port: &ServicePortRef) -> ResolvedPort<'static> 
         servers: vec![upstream_address(name, port.port)],
         port,
         service: &EMPTY_SERVICE,
-        denial: None,
+        is_denied: false,
     }
 }
 

@@ -127,8 +127,7 @@ pub(crate) struct ClusterView<'a> {
     dependencies: RefCell<DependencySet>,
     /// Warnings about the objects that were looked up.
     warnings: RefCell<Vec<Diagnostic>>,
-    /// An index in the cluster's denied lists.
-    needed_denied_list: Cell<Option<usize>>,
+    denied_kind: Cell<Option<Kind>>,
 }
 
 impl<'a> ClusterView<'a> {
@@ -137,7 +136,7 @@ impl<'a> ClusterView<'a> {
             cluster,
             dependencies: RefCell::default(),
             warnings: RefCell::default(),
-            needed_denied_list: Cell::new(None),
+            denied_kind: Cell::new(None),
         }
     }
 
