@@ -34,7 +34,7 @@ impl Leniency {
     }
 }
 
-fn is_own_access_control(name: &str) -> bool {
+pub(super) fn is_own_access_control(name: &str) -> bool {
     !TRAEFIK_ACCESS_CONTROL.contains(&name)
         && middleware_kind(name)
             .is_some_and(|kind| kind.access_restriction != AccessRestriction::AllClients)

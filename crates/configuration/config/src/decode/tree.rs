@@ -141,8 +141,12 @@ impl<'a> TreeSource<'a> {
             };
             let is_switch = allow_empty::is_switch(structure, name);
             let leniency = self.leniency.for_field(structure, name);
-            let is_enabled_by_empty = is_switch && leniency != Leniency::Strict;
-            if !is_enabled_by_empty && self.keeps_default(name, node) {
+            // `waf: []` enables nothing, but gets its warning below.
+            let is_guard_list = structure == "Middleware"
+                && self.leniency != Leniency::Strict
+                && node.is_empty_list();
+            let reads_empty = is_switch && (leniency != Leniency::Strict || is_guard_list);
+            if !reads_empty && self.keeps_default(name, node) {
                 continue;
             }
             if matches!(node.value, ConfigTreeValue::Null) {
