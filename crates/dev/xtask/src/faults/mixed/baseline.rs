@@ -1,7 +1,7 @@
 //! Compares what the clients of a case get from two builds.
 //!
 //! The builds run side by side, so that both meet the same load. A difference counts only if each of
-//! three runs of the new build is worse than each run of the baseline.
+//! five runs of the new build is worse than each run of the baseline.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -170,7 +170,8 @@ fn urgency(lane: &Lane) -> u32 {
     if lane.is_download() { u32::MAX } else { digit.unwrap_or(3) }
 }
 
-const RUNS: usize = 3;
+/// A lost packet costs 200 ms or more. With three runs, that alone fails about one case in 100.
+const RUNS: usize = 5;
 
 #[cfg(test)]
 mod tests {
