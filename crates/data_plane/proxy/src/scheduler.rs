@@ -14,7 +14,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use rustix::time::{ClockId, clock_gettime};
@@ -43,6 +43,7 @@ enum CurrentPoll {
 thread_local! {
     static CURRENT_POLL: Cell<CurrentPoll> = const { Cell::new(CurrentPoll::Unscheduled) };
     static REMAINING_FREE_POLLS: Cell<u8> = const { Cell::new(0) };
+    static WORKER_SCHEDULER: RefCell<Weak<Scheduler>> = const { RefCell::new(Weak::new()) };
 }
 
 /// Notes that the worker has had no task to run. A backlog would have kept it busy.
@@ -66,6 +67,12 @@ pub(crate) fn poll_yield(context: &Context<'_>) -> Poll<()> {
     Poll::Ready(())
 }
 
+/// Runs `task` after the connections that wait in this worker's backlog now.
+pub(crate) fn spawn_after_backlog(task: impl Future<Output = ()> + 'static) {
+    let scheduler = WORKER_SCHEDULER.with_borrow(Weak::upgrade).expect("it runs on a worker");
+    Rc::new(TimeShare { credit: Cell::new(0), ..TimeShare::new(&scheduler) }).spawn(task);
+}
+
 /// A worker's backlog.
 pub(crate) struct Scheduler {
     clock: Rc<CoarseClock>,
@@ -83,7 +90,7 @@ pub(crate) struct Scheduler {
 
 impl Scheduler {
     pub(crate) fn new(clock: Rc<CoarseClock>) -> Rc<Self> {
-        Rc::new(Self {
+        let scheduler = Rc::new(Self {
             clock,
             backlog: RefCell::default(),
             infrastructure: RefCell::default(),
@@ -92,7 +99,9 @@ impl Scheduler {
             remaining_in_round: Cell::new(0),
             unqueued_time: Cell::new(0),
             unqueued_client_time: Cell::new(0),
-        })
+        });
+        WORKER_SCHEDULER.set(Rc::downgrade(&scheduler));
+        scheduler
     }
 
     /// Creates the share of a client connection.

@@ -34,6 +34,8 @@ pub struct Http2CreditFilter {
     /// The rest of the incoming frame.
     skipped_bytes: usize,
     has_server_replied: bool,
+    /// Counts small DATA frames that do not end their stream, until the caller resets it.
+    pub small_frame_count: usize,
 }
 
 /// What to do with the next outgoing bytes.
@@ -63,6 +65,7 @@ impl Http2CreditFilter {
             incoming_start_length: 0,
             skipped_bytes: 0,
             has_server_replied: false,
+            small_frame_count: 0,
         }
     }
 
@@ -170,6 +173,7 @@ impl Http2CreditFilter {
         {
             self.streams.remove(index);
         } else if head.kind == DATA {
+            self.small_frame_count += usize::from(head.length <= SMALL_FRAME_BYTES_MAX);
             let credit = &mut self.streams[index].bytes;
             *credit =
                 credit.checked_sub(head.length as u32).ok_or(Http2ErrorCode::FlowControlError)?;
@@ -198,6 +202,8 @@ impl Http2CreditFilter {
     }
 }
 
+/// Up to this size, `h2` holds more for a frame than its payload.
+const SMALL_FRAME_BYTES_MAX: usize = 256;
 const PREFACE_LENGTH: usize = 24;
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 /// Simple servers send a response without counting. That works up to this size.

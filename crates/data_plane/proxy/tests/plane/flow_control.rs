@@ -90,6 +90,20 @@ fn idle_streams_do_not_reduce_the_window_of_a_new_upstream_stream() {
 }
 
 #[test]
+fn many_small_upstream_frames_reach_a_client_that_reads_late() {
+    let server = Server::start();
+    let rig = Setup::h2c(server.address).start();
+    let mut client = rig.client_sending(get("/"));
+    let mut upstream = raw_http2_server::Frames::accept(&server, &[]);
+    let stream = upstream.request();
+    upstream.head(stream, 200, &[], false);
+    let events: Vec<_> = (0..40_000).map(|number| format!("data: {number:012}\n\n")).collect();
+    events.iter().for_each(|event| upstream.data(stream, event.as_bytes(), false));
+    upstream.data(stream, b"", true);
+    assert!(client.answer().text() == events.concat());
+}
+
+#[test]
 fn high_latency_upstream_gets_larger_stream_window() {
     let server = Server::start();
     let rig = Setup::h2c(server.address).start();

@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::coarse_clock::CoarseClock;
 use crate::flow_control::INITIAL_WINDOW;
 use crate::net::{ReadThrottle, Socket};
+use crate::scheduler;
 
 /// Length of a frame header (RFC 9113, 4.1).
 const FRAME_HEADER_LENGTH: usize = 9;
@@ -25,6 +26,9 @@ const FRAME_HEADER_LENGTH: usize = 9;
 const SETTINGS_FRAME_TYPE: u8 = 4;
 /// Up to this many bytes are copied, so that they share a write with pending credit.
 const BATCH_BYTES_MAX: usize = 16 << 10;
+/// Between two pauses, small frames take about 1/32 of the spare memory.
+const SPARE_BYTES_PER_SMALL_FRAME: usize = 8 << 10;
+const SMALL_FRAMES_MIN: usize = 2048;
 
 /// A byte stream to a server. Only one worker uses it at a time, so the lock is never contended.
 #[derive(Clone)]
@@ -45,6 +49,7 @@ pub(super) struct SocketState {
     credit_filter: Http2CreditFilter,
     pub(super) driver: Waker,
     throttle: ReadThrottle,
+    is_awaiting_readers: bool,
 }
 
 /// When the server was last heard, by the worker's clock.
@@ -67,6 +72,7 @@ impl MonitoredSocket {
             credit_filter: Http2CreditFilter::new(INITIAL_WINDOW),
             driver: Waker::noop().clone(),
             throttle: ReadThrottle::default(),
+            is_awaiting_readers: false,
         })))
     }
 
@@ -76,6 +82,25 @@ impl MonitoredSocket {
 
     pub(super) fn downgrade(&self) -> WeakSocket {
         WeakSocket(Arc::downgrade(&self.0))
+    }
+
+    /// Pauses after many small frames, until busy streams have had a turn to merge them
+    /// (`unread_data.rs`). Windows alone do not bound their memory.
+    fn poll_readers(&self, state: &mut SocketState) -> Poll<()> {
+        let count = state.credit_filter.small_frame_count;
+        if count < SMALL_FRAMES_MIN || count < spool::spare_bytes() / SPARE_BYTES_PER_SMALL_FRAME {
+            return Poll::Ready(());
+        }
+        if !std::mem::replace(&mut state.is_awaiting_readers, true) {
+            let socket = self.clone();
+            scheduler::spawn_after_backlog(async move {
+                let mut state = socket.lock();
+                state.is_awaiting_readers = false;
+                state.credit_filter.small_frame_count = 0;
+                state.driver.wake_by_ref();
+            });
+        }
+        Poll::Pending
     }
 }
 
@@ -190,6 +215,7 @@ impl AsyncRead for MonitoredSocket {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let state = &mut *self.lock();
+        ready!(self.poll_readers(state));
         ready!(state.throttle.poll_ready(state.byte_count, context));
         ready!(state.socket.poll_read_into(context, buffer))?;
         let bytes = &buffer.filled()[before..];
