@@ -104,6 +104,19 @@ fn many_small_upstream_frames_reach_a_client_that_reads_late() {
 }
 
 #[test]
+fn upstream_with_the_stream_limit_of_nginx_gets_48_streams_per_connection() {
+    const MAX_CONCURRENT_STREAMS: u16 = 3;
+    let server = Server::start();
+    let rig = Setup::h2c(server.address).start();
+    let mut client = Frames::connect(rig.address);
+    (0..49).for_each(|index| client.send(encode_post_headers(2 * index + 1, "/", &[])));
+    let accept = || raw_http2_server::Frames::accept(&server, &[(MAX_CONCURRENT_STREAMS, 128)]);
+    let mut first = accept();
+    assert_eq!((0..48).map(|_| first.request()).max(), Some(95));
+    assert_eq!(accept().request(), 1);
+}
+
+#[test]
 fn high_latency_upstream_gets_larger_stream_window() {
     let server = Server::start();
     let rig = Setup::h2c(server.address).start();

@@ -37,6 +37,10 @@ const CONNECTION_WINDOW: u32 = 1 << 30;
 const NOMINAL_STREAM_WINDOW: u32 = 2 * WINDOW_MAX;
 /// The windows of this many streams fit into the connection's, with any growth.
 const STREAMS_MAX: usize = 768;
+/// nginx announces this limit by default, but stops sending once a connection holds 10,000 frames
+/// of 8 KiB. With `sendfile`, about 80 windows of 1 MiB reach that.
+const NGINX_ANNOUNCED_STREAMS: usize = 128;
+const NGINX_STREAMS_MAX: usize = 48;
 /// Budget for unread small DATA frames. `h2` derives one from the connection window, which is too
 /// much at that size. See RFC 9113, 10.5.
 const DATA_FRAME_BUDGET: usize = 64 << 20;
@@ -207,8 +211,11 @@ impl Connection {
 
     /// Returns `true` if the connection can take another request.
     pub(super) fn has_capacity(&self) -> bool {
-        self.in_flight_count.get()
-            < self.sender.borrow().current_max_send_streams().min(STREAMS_MAX)
+        let streams_max = match self.sender.borrow().current_max_send_streams() {
+            NGINX_ANNOUNCED_STREAMS => NGINX_STREAMS_MAX,
+            announced => announced.min(STREAMS_MAX),
+        };
+        self.in_flight_count.get() < streams_max
     }
 
     /// Increments the in-flight count. Returns `true` if the connection was used before.
