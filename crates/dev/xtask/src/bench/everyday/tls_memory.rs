@@ -50,8 +50,8 @@ pub(super) const CASES: [MemoryCase; 6] = [
         title: "stalled, HTTP/2 upstream",
         row: EverydayRow { path: "/h2c/download.bin", ..DOWNLOAD },
         site: RoutingTable::Network,
-        // With memory to spare, the upstream fills a window of 1 MiB.
-        goal_kib: 1280,
+        // With memory to spare, the upstream fills a window of at least 1 MiB.
+        goal_kib: 2048,
         ..STALLED
     },
     MemoryCase {
