@@ -138,7 +138,7 @@ async fn wait_for_sync(
 
 fn denial_diagnostic(kind: Kind) -> Diagnostic {
     let message =
-        format!("cannot list {}, so the routes that need them are not loaded", kind.plural());
+        format!("cannot list {}, so the routes that need them have no servers", kind.plural());
     Diagnostic::error("unreachable-provider", message).with_hint(role_hint(kind))
 }
 
