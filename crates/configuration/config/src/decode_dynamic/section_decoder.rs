@@ -265,7 +265,7 @@ impl DecodedConfig {
     }
 }
 
-/// Only the merged configuration tells whether a parent service's `healthCheck: []` can work.
+/// Marks each parent service's `healthCheck: []`, which the control plane validates after merging.
 fn mark_optional_health_checks(services: &ConfigTreeNode, configuration: &mut Configuration) {
     for (key, node) in services.entries() {
         let mut written = node.entries().iter().filter_map(|(_, kind)| kind.child("healthCheck"));

@@ -1,4 +1,4 @@
-//! What a response is for. Its priority does not tell: browsers give a download that of a page.
+//! Response classification. Priorities are not enough: browsers give a download that of a page.
 
 use header_list::HeaderList;
 use http::header::{CONTENT_DISPOSITION, HeaderName};
@@ -18,7 +18,7 @@ pub(super) enum ResponseRole {
 }
 
 impl ResponseRole {
-    /// Returns `None` if the response has to tell.
+    /// Returns `None` if the role depends on the response headers.
     pub(super) fn from_request(headers: &HeaderList) -> Option<Self> {
         let Some(destination) = headers.get(SEC_FETCH_DEST) else {
             // This client is no browser, so all its responses are alike.
