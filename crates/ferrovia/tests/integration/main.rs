@@ -9,6 +9,7 @@ mod external_programs;
 mod mock_acme_server;
 mod ocsp_responder;
 mod pebble;
+mod real_nginx;
 
 // Tests.
 mod acme;

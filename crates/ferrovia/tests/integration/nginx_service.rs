@@ -11,20 +11,18 @@ mod mock_upstream;
 mod slow_clients;
 
 use std::fs;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
 use serde_json::json;
 use testkit::client::{RawClientConnection, status_code};
 use testkit::php::PhpFpm;
 use testkit::ports::ReservedPort;
-use testkit::proxy_process::ProxyProcess;
 use testkit::running_proxy::get;
 use testkit::temp_dir::TempDir;
 
 use crate::binary::{ferrovia_command, start_proxy};
+use crate::real_nginx::start_nginx;
 
 #[test]
 fn locations_and_rewrites_work_as_in_nginx() {
@@ -111,7 +109,8 @@ fn compare(case: &str) {
     comments().for_each(|(kind, text)| create_files(&directory.0, kind, text));
     let site = start_proxy(&read("site.yml").replace("CONFIG", &json!(config).to_string()));
     let address = port.address();
-    let _nginx = start_nginx(Command::new(nginx), &directory.0, address, &config);
+    let servers = config.replace("server {", &format!("server {{ listen {address};"));
+    let _nginx = start_nginx(&nginx, &directory.0, address, &servers);
     let mut differences = Vec::new();
     for (kind, request) in comments().filter(|(kind, _)| !matches!(*kind, "" | "file" | "files")) {
         let (found, expected) = match kind {
@@ -136,28 +135,6 @@ fn create_files(directory: &Path, kind: &str, text: &str) {
         fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(path, content).expect("a file");
     }
-}
-
-fn start_nginx(
-    mut command: Command,
-    directory: &Path,
-    address: SocketAddr,
-    config: &str,
-) -> ProxyProcess {
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
-        .map(|it| format!("{it}_temp_path tmp;"));
-    let text = format!(
-        "daemon off; master_process off; pid pid; error_log stderr; events {{}}
-        http {{ access_log off; {}\n{}\n}}",
-        temporary.concat(),
-        config.replace("server {", &format!("server {{ listen {address};")),
-    );
-    fs::write(directory.join("nginx.conf"), text).expect("a file");
-    command.arg("-p").arg(directory).args(["-c", "nginx.conf"]);
-    let mut nginx = ProxyProcess::spawn(&mut command, directory).expect("nginx starts");
-    let is_ready = || TcpStream::connect(address).is_ok();
-    nginx.await_ready(Duration::from_secs(30), is_ready).expect("nginx listens");
-    nginx
 }
 
 /// Sends a request, and describes the response without what may differ between servers.
