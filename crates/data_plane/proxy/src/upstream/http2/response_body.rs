@@ -183,7 +183,7 @@ impl BodyStream for Http2ResponseBody {
     fn poll_upload(&mut self, context: &mut Context<'_>) {
         self.poll_request(context);
         while let Poll::Ready(Some(data)) = self.poll_data(context) {
-            self.unread.push(data);
+            self.unread.push(&data);
         }
     }
 }

@@ -21,9 +21,10 @@ pub(super) struct StreamWindow {
 
 /// Reserves [`HEAD_START_BYTES`] for a new stream.
 pub(super) fn reserve_head_start(round_trip: Option<Duration>) -> Option<SpareReservation> {
-    let is_nearby = round_trip.is_some_and(|time| time < GROWTH_ROUND_TRIP_MIN);
-    let pool = if is_nearby { &NEARBY_HEAD_START_POOL } else { &HEAD_START_POOL };
-    pool.try_reserve(HEAD_START_BYTES as usize)
+    let bytes = HEAD_START_BYTES as usize;
+    let is_distant = round_trip.is_none_or(|time| time >= GROWTH_ROUND_TRIP_MIN);
+    let distant = if is_distant { DISTANT_HEAD_START_POOL.try_reserve(bytes) } else { None };
+    distant.or_else(|| HEAD_START_POOL.try_reserve(bytes))
 }
 
 impl StreamWindow {
@@ -69,9 +70,11 @@ impl StreamWindow {
 const USUAL_WINDOW: u32 = 1 << 20;
 pub(super) const HEAD_START_BYTES: u32 = USUAL_WINDOW - INITIAL_WINDOW;
 /// Separate from the budget for growth, because idle streams hold it too.
-static HEAD_START_POOL: SparePool = SparePool::of_free_memory();
-/// A nearby server gains little, so a small container keeps its memory for more clients.
-static NEARBY_HEAD_START_POOL: SparePool = SparePool::with_capacity(|| spare_bytes() / 4);
+static HEAD_START_POOL: SparePool = SparePool::with_capacity(|| spare_bytes() / 4);
+/// Distant servers gain most, and get the rest of the spare memory. Credit cannot be revoked, so a
+/// small container keeps that part for more clients.
+static DISTANT_HEAD_START_POOL: SparePool =
+    SparePool::with_capacity(|| (spare_bytes() / 4 * 3).saturating_sub(32 << 20));
 /// On a shorter path, the usual window allows several Gbit/s.
 const GROWTH_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
 

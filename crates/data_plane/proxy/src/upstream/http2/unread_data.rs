@@ -2,54 +2,37 @@
 //!
 //! The data of a response that its reader has not taken yet.
 //!
-//! A window counts only payload, but `h2` holds about 250 bytes more for each frame. So while the
-//! reader stalls, frames move here, and small ones are merged.
+//! A window counts only payload. But `h2` holds about 250 bytes more for each frame, and a frame
+//! keeps its whole read buffer alive. So while the reader stalls, frames are copied into full chunks.
 
 use std::collections::VecDeque;
-use std::mem;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 #[derive(Default)]
 pub(super) struct UnreadData {
-    chunks: VecDeque<Bytes>,
-    /// Follows the chunks.
-    merged: BytesMut,
+    chunks: VecDeque<Vec<u8>>,
 }
 
 impl UnreadData {
-    pub(super) fn push(&mut self, data: Bytes) {
-        if data.len() >= CHUNK_BYTES {
-            self.seal_merged();
-            self.chunks.push_back(data);
-            return;
+    pub(super) fn push(&mut self, mut data: &[u8]) {
+        if let Some(last) = self.chunks.back_mut() {
+            let (fitting, rest) = data.split_at(data.len().min(CHUNK_BYTES - last.len()));
+            // A size that the allocator does not round up.
+            last.reserve_exact((last.len() + fitting.len()).next_power_of_two() - last.len());
+            last.extend_from_slice(fitting);
+            data = rest;
         }
-        let (fitting, rest) = data.split_at(data.len().min(CHUNK_BYTES - self.merged.len()));
-        self.merged.extend_from_slice(fitting);
-        if !rest.is_empty() {
-            self.seal_merged();
-            self.merged.extend_from_slice(rest);
-        }
-    }
-
-    /// Copies the merged frames, so that their chunk has no spare capacity.
-    fn seal_merged(&mut self) {
-        if !self.merged.is_empty() {
-            self.chunks.push_back(Bytes::copy_from_slice(&self.merged));
-            self.merged.clear();
-        }
+        self.chunks.extend(data.chunks(CHUNK_BYTES).map(<[u8]>::to_vec));
     }
 
     pub(super) fn pop(&mut self) -> Option<Bytes> {
-        self.chunks.pop_front().or_else(|| {
-            let merged = mem::take(&mut self.merged);
-            (!merged.is_empty()).then(|| merged.freeze())
-        })
+        self.chunks.pop_front().map(Bytes::from)
     }
 }
 
-/// A smaller frame would also keep a mostly unused read buffer alive.
-const CHUNK_BYTES: usize = 8 << 10;
+/// The payload of one frame or TLS record.
+const CHUNK_BYTES: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -65,7 +48,7 @@ mod tests {
             let length_max = if random.u8(..) == 0 { 16 << 10 } else { 100 };
             let frame = vec![random.u8(..); random.usize(..=length_max)];
             sent.extend_from_slice(&frame);
-            unread.push(frame.into());
+            unread.push(&frame);
             if random.u8(..) == 0 {
                 chunks.extend(unread.pop());
             }
