@@ -58,6 +58,7 @@ mod metrics;
 mod namespaces;
 mod network_partitions;
 mod nginx_service;
+mod nginx_upstream;
 mod ntlm_upstreams;
 mod on_demand_tls;
 mod openid;

@@ -83,7 +83,8 @@ fn idle_streams_do_not_reduce_the_window_of_a_new_upstream_stream() {
     let rig = Setup::h2c(server.address).start();
     let mut client = Frames::connect(rig.address);
     (0..80).for_each(|index| client.send(encode_post_headers(2 * index + 1, "/", &[])));
-    let mut upstream = raw_http2_server::Frames::accept(&server, &[]);
+    // The stream limit of nginx, but not its other settings.
+    let mut upstream = raw_http2_server::Frames::accept(&server, &[(3, 128)]);
     let updates = std::iter::repeat_with(|| upstream.next(&[WINDOW_UPDATE]));
     let grants: Vec<_> = updates.filter(|it| it.stream != 0).map(|it| it.code()).take(80).collect();
     assert_eq!(grants, [(1 << 20) - (128 << 10); 80]);
@@ -101,19 +102,6 @@ fn many_small_upstream_frames_reach_a_client_that_reads_late() {
     events.iter().for_each(|event| upstream.data(stream, event.as_bytes(), false));
     upstream.data(stream, b"", true);
     assert!(client.answer().text() == events.concat());
-}
-
-#[test]
-fn upstream_with_the_stream_limit_of_nginx_gets_48_streams_per_connection() {
-    const MAX_CONCURRENT_STREAMS: u16 = 3;
-    let server = Server::start();
-    let rig = Setup::h2c(server.address).start();
-    let mut client = Frames::connect(rig.address);
-    (0..49).for_each(|index| client.send(encode_post_headers(2 * index + 1, "/", &[])));
-    let accept = || raw_http2_server::Frames::accept(&server, &[(MAX_CONCURRENT_STREAMS, 128)]);
-    let mut first = accept();
-    assert_eq!((0..48).map(|_| first.request()).max(), Some(95));
-    assert_eq!(accept().request(), 1);
 }
 
 #[test]

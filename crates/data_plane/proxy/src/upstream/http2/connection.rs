@@ -23,6 +23,7 @@ use crate::coarse_clock::CoarseClock;
 use crate::flow_control::WINDOW_MAX;
 use crate::net::Socket;
 use crate::upstream::http2::driver::{CloseReason, Driver};
+use crate::upstream::http2::nginx::GrowthBudget;
 use crate::upstream::http2::ping_monitor::PingMonitor;
 use crate::upstream::http2::socket_io::{MonitoredSocket, ReadStats, SocketState, WeakSocket};
 use crate::upstream::http2::takeover::{Offer, Offers, TakeoverListener};
@@ -37,10 +38,6 @@ const CONNECTION_WINDOW: u32 = 1 << 30;
 const NOMINAL_STREAM_WINDOW: u32 = 2 * WINDOW_MAX;
 /// The windows of this many streams fit into the connection's, with any growth.
 const STREAMS_MAX: usize = 768;
-/// nginx announces this limit by default, but stops sending once a connection holds 10,000 frames
-/// of 8 KiB. With `sendfile`, about 80 windows of 1 MiB reach that.
-const NGINX_ANNOUNCED_STREAMS: usize = 128;
-const NGINX_STREAMS_MAX: usize = 48;
 /// Budget for unread small DATA frames. `h2` derives one from the connection window, which is too
 /// much at that size. See RFC 9113, 10.5.
 const DATA_FRAME_BUDGET: usize = 64 << 20;
@@ -64,6 +61,8 @@ pub(super) struct Connection {
     sender: RefCell<SendRequest<Bytes>>,
     /// Dead once the driver task has ended.
     pub(super) socket: WeakSocket,
+    /// Present if the server is nginx.
+    pub(super) growth_budget: Option<GrowthBudget>,
     /// Number of in-flight requests.
     in_flight_count: Cell<usize>,
     /// Whether any request was sent before.
@@ -155,6 +154,7 @@ impl Connection {
         let connection = Rc::new(Self {
             sender: RefCell::new(sender),
             socket: driver.socket.downgrade(),
+            growth_budget: driver.socket.lock().is_nginx().then(GrowthBudget::default),
             in_flight_count: Cell::new(0),
             was_used: Cell::new(false),
             expiry: Cell::new(expiry),
@@ -211,11 +211,10 @@ impl Connection {
 
     /// Returns `true` if the connection can take another request.
     pub(super) fn has_capacity(&self) -> bool {
-        let streams_max = match self.sender.borrow().current_max_send_streams() {
-            NGINX_ANNOUNCED_STREAMS => NGINX_STREAMS_MAX,
-            announced => announced.min(STREAMS_MAX),
-        };
-        self.in_flight_count.get() < streams_max
+        let streams_max =
+            self.growth_budget.as_ref().map_or(STREAMS_MAX, GrowthBudget::streams_max);
+        self.in_flight_count.get()
+            < self.sender.borrow().current_max_send_streams().min(streams_max)
     }
 
     /// Increments the in-flight count. Returns `true` if the connection was used before.

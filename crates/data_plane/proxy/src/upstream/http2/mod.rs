@@ -7,6 +7,7 @@
 
 mod connection;
 mod driver;
+mod nginx;
 mod ping_monitor;
 pub(crate) mod pool;
 mod request_body;

@@ -12,6 +12,7 @@ use header_list::HeaderList;
 
 use crate::http::hop_by_hop;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
+use crate::upstream::http2::nginx::GrowthBudget;
 use crate::upstream::http2::pool::StreamSlot;
 use crate::upstream::http2::request_body::{Http2Upload, Http2UploadError};
 use crate::upstream::http2::stream_window::StreamWindow;
@@ -47,7 +48,8 @@ impl Http2ResponseBody {
         deadlines: Option<Box<AttemptDeadlines>>,
     ) -> Self {
         let round_trip = slot.connection.round_trip().unwrap_or_default();
-        let window = StreamWindow::new(slot.head_start.take(), round_trip);
+        let share = slot.connection.growth_budget.as_ref().map(GrowthBudget::new_share);
+        let window = StreamWindow::new(slot.head_start.take(), round_trip, share);
         let slot = Some(slot);
         let body = Self {
             stream,

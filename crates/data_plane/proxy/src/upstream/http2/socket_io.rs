@@ -1,6 +1,6 @@
 //! hot path
 //!
-//! The I/O adapter for `h2`. It records the first frame header and the time of the last read,
+//! The I/O adapter for `h2`. It records the first bytes and the time of the last read,
 //! and passes all bytes through the filter that gives each stream its own window.
 
 use std::cell::Cell;
@@ -19,6 +19,7 @@ use crate::coarse_clock::CoarseClock;
 use crate::flow_control::INITIAL_WINDOW;
 use crate::net::{ReadThrottle, Socket};
 use crate::scheduler;
+use crate::upstream::http2::nginx;
 
 /// Length of a frame header (RFC 9113, 4.1).
 const FRAME_HEADER_LENGTH: usize = 9;
@@ -39,7 +40,7 @@ pub(super) struct WeakSocket(Weak<Mutex<SocketState>>);
 
 pub(super) struct SocketState {
     pub(super) socket: Socket,
-    first_frame_header: [u8; FRAME_HEADER_LENGTH],
+    first_bytes: [u8; nginx::PREFACE_LENGTH],
     byte_count: usize,
     opened_at: Instant,
     /// The time until the server first replied. The kernel's figure would end at a relay.
@@ -64,7 +65,7 @@ impl MonitoredSocket {
     pub(super) fn new(socket: Socket) -> Self {
         Self(Arc::new(Mutex::new(SocketState {
             socket,
-            first_frame_header: [0; FRAME_HEADER_LENGTH],
+            first_bytes: [0; _],
             byte_count: 0,
             opened_at: Instant::now(),
             round_trip: None,
@@ -146,14 +147,18 @@ impl SocketState {
     /// Returns `true` if the server's SETTINGS frame, which it sends first, is complete (RFC 9113,
     /// 3.4).
     pub(super) fn has_settings(&self) -> bool {
-        let [a, b, c, kind, ..] = self.first_frame_header;
+        let [a, b, c, kind, ..] = self.first_bytes;
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
         kind == SETTINGS_FRAME_TYPE && self.byte_count >= FRAME_HEADER_LENGTH + length
     }
 
     /// Returns `true` if the server started with an HTTP/1 status line.
     pub(super) fn is_http1(&self) -> bool {
-        self.first_frame_header.starts_with(b"HTTP/1.")
+        self.first_bytes.starts_with(b"HTTP/1.")
+    }
+
+    pub(super) fn is_nginx(&self) -> bool {
+        nginx::is_preface(&self.first_bytes)
     }
 
     pub(super) fn grant_credit(&mut self, stream: u32, bytes: u32) {
@@ -199,7 +204,7 @@ impl SocketState {
     }
 
     fn record_read(&mut self, bytes: &[u8]) {
-        for (to, from) in self.first_frame_header.iter_mut().skip(self.byte_count).zip(bytes) {
+        for (to, from) in self.first_bytes.iter_mut().skip(self.byte_count).zip(bytes) {
             *to = *from;
         }
         self.byte_count = self.byte_count.saturating_add(bytes.len());

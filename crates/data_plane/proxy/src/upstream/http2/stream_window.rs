@@ -9,12 +9,15 @@ use std::time::{Duration, Instant};
 use spool::{SparePool, SpareReservation, spare_bytes};
 
 use crate::flow_control::{INITIAL_WINDOW, Reservation, WindowEstimator};
+use crate::upstream::http2::nginx::GrowthShare;
 
 pub(super) struct StreamWindow {
     head_start: Option<SpareReservation>,
     round_trip: Duration,
     estimator: WindowEstimator,
     growth: Reservation,
+    /// Present if the connection limits growth too.
+    connection_share: Option<GrowthShare>,
     /// Credit that the server has not been told about.
     owed_bytes: u32,
 }
@@ -28,12 +31,17 @@ pub(super) fn reserve_head_start(round_trip: Option<Duration>) -> Option<SpareRe
 }
 
 impl StreamWindow {
-    pub(super) fn new(head_start: Option<SpareReservation>, round_trip: Duration) -> Self {
+    pub(super) fn new(
+        head_start: Option<SpareReservation>,
+        round_trip: Duration,
+        connection_share: Option<GrowthShare>,
+    ) -> Self {
         Self {
             head_start,
             round_trip,
             estimator: WindowEstimator::default(),
             growth: Reservation::default(),
+            connection_share,
             owed_bytes: 0,
         }
     }
@@ -53,6 +61,7 @@ impl StreamWindow {
                 needed => needed.next_power_of_two().max(USUAL_WINDOW),
             };
             let wanted = wanted_size.saturating_sub(self.size() - self.growth.bytes());
+            let wanted = self.connection_share.as_mut().map_or(wanted, |it| it.claim(wanted));
             self.growth.resize(wanted, self.growth.bytes().saturating_sub(shrink_max));
         }
         self.owed_bytes += bytes + self.size() - previous_size;
@@ -90,7 +99,7 @@ mod tests {
         round_trip_ms: u64,
         phases: &[(usize, u32)],
     ) -> u32 {
-        let mut window = StreamWindow::new(head_start, Duration::from_millis(round_trip_ms));
+        let mut window = StreamWindow::new(head_start, Duration::from_millis(round_trip_ms), None);
         let mut now = Instant::now();
         let mut credit = window.size();
         for &(rounds, burst) in phases {
