@@ -23,7 +23,7 @@ use crate::coarse_clock::CoarseClock;
 use crate::flow_control::WINDOW_MAX;
 use crate::net::Socket;
 use crate::upstream::http2::driver::{CloseReason, Driver};
-use crate::upstream::http2::nginx::GrowthBudget;
+use crate::upstream::http2::nginx::NginxBudget;
 use crate::upstream::http2::ping_monitor::PingMonitor;
 use crate::upstream::http2::socket_io::{MonitoredSocket, ReadStats, SocketState, WeakSocket};
 use crate::upstream::http2::takeover::{Offer, Offers, TakeoverListener};
@@ -61,8 +61,7 @@ pub(super) struct Connection {
     sender: RefCell<SendRequest<Bytes>>,
     /// Dead once the driver task has ended.
     pub(super) socket: WeakSocket,
-    /// Present if the server is nginx.
-    pub(super) growth_budget: Option<GrowthBudget>,
+    pub(super) nginx_budget: Option<Rc<NginxBudget>>,
     /// Number of in-flight requests.
     in_flight_count: Cell<usize>,
     /// Whether any request was sent before.
@@ -154,7 +153,7 @@ impl Connection {
         let connection = Rc::new(Self {
             sender: RefCell::new(sender),
             socket: driver.socket.downgrade(),
-            growth_budget: driver.socket.lock().is_nginx().then(GrowthBudget::default),
+            nginx_budget: driver.socket.lock().new_nginx_budget(),
             in_flight_count: Cell::new(0),
             was_used: Cell::new(false),
             expiry: Cell::new(expiry),
@@ -212,9 +211,18 @@ impl Connection {
     /// Returns `true` if the connection can take another request.
     pub(super) fn has_capacity(&self) -> bool {
         let streams_max =
-            self.growth_budget.as_ref().map_or(STREAMS_MAX, GrowthBudget::streams_max);
+            self.nginx_budget.as_deref().map_or(STREAMS_MAX, NginxBudget::streams_max);
         self.in_flight_count.get()
             < self.sender.borrow().current_max_send_streams().min(streams_max)
+    }
+
+    /// Returns `true` if a new response may have to wait behind a whole window of another.
+    pub(super) fn has_blocking_download(&self) -> bool {
+        self.nginx_budget.as_deref().is_some_and(NginxBudget::has_blocking_download)
+    }
+
+    pub(super) fn in_flight_count(&self) -> usize {
+        self.in_flight_count.get()
     }
 
     /// Increments the in-flight count. Returns `true` if the connection was used before.

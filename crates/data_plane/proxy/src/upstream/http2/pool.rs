@@ -29,6 +29,8 @@ const CONNECTIONS_MAX: usize = 1024;
 /// With this many stalled connections, the server is slow or serves long polls, and another
 /// connection would not help.
 const STALLED_MAX: usize = 4;
+/// With this many connections, a request no longer dials to get past a download.
+const DOWNLOAD_CONNECTIONS_MAX: usize = 8;
 
 /// How long HTTP/1.1 is used directly after a server required it and then served the request.
 const HTTP1_FALLBACK_TTL: Duration = Duration::from_secs(5 * 60);
@@ -174,8 +176,12 @@ impl Http2Pool {
             connection.has_capacity() && !connection.has_expired(now) && connection.is_open()
         };
         let usable = || connections.iter().filter(is_usable);
-        let responsive = usable().find(|connection| !connection.is_stalled());
-        let connection = responsive.or_else(|| usable().nth(STALLED_MAX - 1))?;
+        let responsive = || usable().filter(|connection| !connection.is_stalled());
+        let least_busy = || responsive().min_by_key(|connection| connection.in_flight_count());
+        let connection = responsive()
+            .find(|connection| !connection.has_blocking_download())
+            .or_else(|| least_busy().filter(|_| connections.len() >= DOWNLOAD_CONNECTIONS_MAX))
+            .or_else(|| usable().filter(|it| it.is_stalled()).nth(STALLED_MAX - 1))?;
         let is_reused = connection.acquire_stream();
         let head_start = reserve_head_start(connection.round_trip());
         Some(StreamSlot {

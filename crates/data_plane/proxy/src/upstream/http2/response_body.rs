@@ -12,7 +12,6 @@ use header_list::HeaderList;
 
 use crate::http::hop_by_hop;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
-use crate::upstream::http2::nginx::GrowthBudget;
 use crate::upstream::http2::pool::StreamSlot;
 use crate::upstream::http2::request_body::{Http2Upload, Http2UploadError};
 use crate::upstream::http2::stream_window::StreamWindow;
@@ -48,7 +47,7 @@ impl Http2ResponseBody {
         deadlines: Option<Box<AttemptDeadlines>>,
     ) -> Self {
         let round_trip = slot.connection.round_trip().unwrap_or_default();
-        let share = slot.connection.growth_budget.as_ref().map(GrowthBudget::new_share);
+        let share = slot.connection.nginx_budget.as_ref().map(|it| it.new_share(remaining_length));
         let window = StreamWindow::new(slot.head_start.take(), round_trip, share);
         let slot = Some(slot);
         let body = Self {

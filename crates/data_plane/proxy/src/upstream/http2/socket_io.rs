@@ -19,7 +19,7 @@ use crate::coarse_clock::CoarseClock;
 use crate::flow_control::INITIAL_WINDOW;
 use crate::net::{ReadThrottle, Socket};
 use crate::scheduler;
-use crate::upstream::http2::nginx;
+use crate::upstream::http2::nginx::{self, NginxBudget};
 
 /// Length of a frame header (RFC 9113, 4.1).
 const FRAME_HEADER_LENGTH: usize = 9;
@@ -157,8 +157,9 @@ impl SocketState {
         self.first_bytes.starts_with(b"HTTP/1.")
     }
 
-    pub(super) fn is_nginx(&self) -> bool {
-        nginx::is_preface(&self.first_bytes)
+    /// Returns `None` unless the server is nginx.
+    pub(super) fn new_nginx_budget(&self) -> Option<Rc<NginxBudget>> {
+        nginx::is_preface(&self.first_bytes).then(|| NginxBudget::new(self.socket.is_alpn_http2()))
     }
 
     pub(super) fn grant_credit(&mut self, stream: u32, bytes: u32) {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use spool::{SparePool, SpareReservation, spare_bytes};
 
 use crate::flow_control::{INITIAL_WINDOW, Reservation, WindowEstimator};
-use crate::upstream::http2::nginx::GrowthShare;
+use crate::upstream::http2::nginx::NginxShare;
 
 pub(super) struct StreamWindow {
     head_start: Option<SpareReservation>,
@@ -17,7 +17,7 @@ pub(super) struct StreamWindow {
     estimator: WindowEstimator,
     growth: Reservation,
     /// Present if the connection limits growth too.
-    connection_share: Option<GrowthShare>,
+    connection_share: Option<NginxShare>,
     /// Credit that the server has not been told about.
     owed_bytes: u32,
 }
@@ -34,7 +34,7 @@ impl StreamWindow {
     pub(super) fn new(
         head_start: Option<SpareReservation>,
         round_trip: Duration,
-        connection_share: Option<GrowthShare>,
+        connection_share: Option<NginxShare>,
     ) -> Self {
         Self {
             head_start,
