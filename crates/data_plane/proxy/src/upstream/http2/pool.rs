@@ -29,7 +29,8 @@ const CONNECTIONS_MAX: usize = 1024;
 /// With this many stalled connections, the server is slow or serves long polls, and another
 /// connection would not help.
 const STALLED_MAX: usize = 4;
-/// With this many connections, a request no longer dials to get past a download.
+/// Maximum connections to open against head-of-line blocking. At the limit, a request shares the
+/// least busy one.
 const DOWNLOAD_CONNECTIONS_MAX: usize = 8;
 
 /// How long HTTP/1.1 is used directly after a server required it and then served the request.
