@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::decode_dynamic::ConfigObjectKind as Kind;
-use config::dynamic::{AccessRestriction, Configuration};
+use config::dynamic::Configuration;
+use config::protection::{Definition, ProtectionModel, RouterView};
+use config::qualified_names::{qualify, split_name};
 
-use crate::references::{ObjectId, decode, list_objects, references};
+use crate::references::{ObjectId, decode, list_objects};
 use crate::repository::Repository;
 use crate::revision::Edit;
 
@@ -30,21 +32,20 @@ impl Repository {
             );
             written.push(after);
         }
+        let objects = EditedObjects { written, active };
         let mut visited = BTreeSet::new();
-        while let Some((kind, qualified)) = pending.pop() {
-            let (name, provider) = qualified.rsplit_once('@').unwrap_or((&qualified, "file"));
-            let own = written.iter().filter(|_| provider == "file");
-            let mut sources = own.chain(active.get(provider).copied());
-            let source = sources.find(|source| source.contains(kind, name));
-            if restricts_access(source, kind, name) {
+        while let Some((kind, name)) = pending.pop() {
+            let name = qualify(&name, "@file");
+            // The default TLS options apply to every router, so no edit of a router adds them.
+            if objects.protection(kind, &name).checks.iter().any(|check| check.name != "default") {
                 return true;
             }
-            let targets = source.map(|source| references(source, kind, name)).unwrap_or_default();
-            for (kind, target) in targets {
-                let target =
-                    if target.contains('@') { target } else { format!("{target}@{provider}") };
-                if visited.insert((kind, target.clone())) {
-                    pending.push((kind, target));
+            let definition = objects.find(kind, &name, None);
+            let router = definition.and_then(|it| RouterView::find(it.objects, kind, it.key));
+            for parent in router.iter().flat_map(|router| router.parents) {
+                let parent = qualify(parent, &name).into_owned();
+                if visited.insert(parent.clone()) {
+                    pending.push((kind, parent));
                 }
             }
         }
@@ -52,22 +53,22 @@ impl Repository {
     }
 }
 
-fn restricts_access(source: Option<&Configuration>, kind: Kind, name: &str) -> bool {
-    let is_open = |restriction| restriction == AccessRestriction::AllClients;
-    match kind {
-        Kind::Middleware => source
-            .and_then(|source| source.http.middlewares.get(name))
-            .is_none_or(|middleware| !is_open(middleware.access_restriction())),
-        Kind::TcpMiddleware => source
-            .and_then(|source| source.tcp.middlewares.get(name))
-            .is_none_or(|middleware| !is_open(middleware.access_restriction())),
-        Kind::TlsOptions => source
-            .and_then(|source| source.tls.options.get(name))
-            .is_none_or(|options| options.client_auth.is_required()),
-        // Its directives are opaque here.
-        Kind::Service => source
-            .and_then(|source| source.http.services.get(name))
-            .is_some_and(|service| service.nginx.is_some()),
-        _ => false,
+/// The files of an edit, on top of the active configuration.
+struct EditedObjects<'a> {
+    written: Vec<Configuration>,
+    active: &'a BTreeMap<&'a str, &'a Configuration>,
+}
+
+impl ProtectionModel for EditedObjects<'_> {
+    fn find<'a>(&'a self, kind: Kind, name: &'a str, _: Option<usize>) -> Option<Definition<'a>> {
+        let (key, provider) = split_name(name);
+        let own = self.written.iter().filter(|_| provider == "file");
+        let mut sources = own.chain(self.active.get(provider).copied());
+        Some(Definition::new(sources.find(|source| source.contains(kind, key))?, key))
+    }
+
+    /// The edit that wrote the service is judged by itself.
+    fn could_have_had_checks(&self, _: &str) -> bool {
+        false
     }
 }

@@ -105,6 +105,7 @@ fn edit_is_classified_as_access_control_also_through_middleware_chains() {
         ("", PASSWORD, true),
         ("", CLIENT_AUTH, true),
         ("", TCP_ALLOWLIST, true),
+        ("", "http: {services: {s: {answer: {status: 403}}}}", true),
         (&PASSWORD.replace("'a:b'", "'a:b', 'c:d'"), PASSWORD, true),
         ("", "http: {routers: {r: {middlewares: [closed@docker]}}}", true),
         ("", "http: {routers: {r: {middlewares: [unknown]}}}", true),

@@ -17,6 +17,7 @@
 //! - What other crates know about a middleware: `dynamic/middlewares/kinds.rs` has a row per kind,
 //!   `dynamic/middlewares/chain_effects.rs` knows members and paths, `secret_visitor.rs` finds
 //!   secrets and file names
+//! - The one model of access control: `protection/`
 //! - What an editor or a Docker host with a hostname limit may write: `host_limit/`
 //! - The JSON that nodes exchange: `wire_format/`
 //! - Secret redaction: `redact/typed.rs` decides by option type; `config_edit` applies it to text
@@ -47,6 +48,7 @@ pub mod load_static;
 pub mod located_tree;
 mod object_kind;
 pub mod parse;
+pub mod protection;
 pub mod provider_files;
 pub mod qualified_names;
 pub mod redact;

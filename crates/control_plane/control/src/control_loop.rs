@@ -3,6 +3,7 @@
 mod borrowing;
 mod cluster_inputs;
 mod handle;
+mod name_conflicts;
 mod restore;
 mod status;
 #[cfg(test)]
@@ -304,6 +305,7 @@ impl ControlLoop {
     }
 
     fn queue_update(&mut self, update: MergedProviderConfig) {
+        let update = self.resolve_conflicts(&update).unwrap_or(update);
         let provider = Arc::clone(&update.provider);
         let active = self.updates.get(&provider).filter(|_| !self.is_borrowed(&provider));
         if !active.is_some_and(|active| active.is_equivalent(&update)) {
@@ -386,6 +388,7 @@ impl ControlLoop {
         let static_configuration = Arc::clone(&self.static_configuration);
         let generation = self.generation + 1;
         let started_at = Instant::now();
+        self.resolve_active_conflicts();
         let requested = collect(&static_configuration, self.updates.values().map(Arc::as_ref));
         let whole = with_entry_points(&static_configuration, &requested);
         let mut evaluated =

@@ -38,6 +38,6 @@ pub use self::provider::{
     ProviderEq, ProviderFuture, UnmergedProviderConfig,
 };
 pub use self::service_identity::{ObjectOwners, ServiceIdentity};
-pub use self::sources::{SourceSet, without_invalid_objects};
+pub use self::sources::{ConflictingSources, ExternalObjects, SourceSet, without_invalid_objects};
 pub use self::status::{ProviderHealth, ProviderStatusReport};
 pub use self::supervisor::ProviderSupervisor;

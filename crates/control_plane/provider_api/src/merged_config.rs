@@ -7,7 +7,7 @@ use config::dynamic::{Configuration, HttpConfiguration, ObjectMap};
 use config::{Cause, Diagnostic, SourceLocation};
 
 use crate::provider::{DuplicateNamePolicy, EntryPointsByName};
-use crate::{LocalSources, ObjectOwners};
+use crate::{ConflictingSources, LocalSources, ObjectOwners};
 
 /// The complete configuration of one provider.
 #[derive(Clone, Debug)]
@@ -31,6 +31,8 @@ pub struct MergedProviderConfig {
     pub duplicate_policy: DuplicateNamePolicy,
     /// The services that its objects belong to. Empty unless its sources may be replicas.
     pub owners: Arc<ObjectOwners>,
+    /// Set if its sources disagree on a name: see [`Self::resolve_conflicts`].
+    pub conflicts: Option<ConflictingSources>,
     /// The entry points that the provider requests.
     pub entry_points: EntryPointsByName,
     /// The sources, if they are local files.
@@ -52,6 +54,7 @@ impl MergedProviderConfig {
             reuses_addresses: false,
             duplicate_policy: DuplicateNamePolicy::Conflict,
             owners: Arc::default(),
+            conflicts: None,
             entry_points: EntryPointsByName::new(),
             local_sources: None,
             is_partial: false,
@@ -80,6 +83,7 @@ impl MergedProviderConfig {
         let others = &other.configuration;
         let HttpConfiguration { routers, services, middlewares, servers_transports } = http;
         self.rejected_objects == other.rejected_objects
+            && self.conflicts == other.conflicts
             && self.is_partial == other.is_partial
             && self.entry_points == other.entry_points
             && objects_equal(routers, &others.http.routers)

@@ -9,7 +9,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{ObjectChange, ObjectMap, Router};
+use config::protection::ProtectionModel;
 use routing::compile::effective_priority;
 use routing::qualify;
 
@@ -132,8 +134,10 @@ fn inherit_middlewares(
         names
     });
     let model = inputs.compile_input(&merged.configuration).protection_model();
-    let is_missing =
-        |name: &&String| !present.contains(name) && model.middleware_restricts_access(name);
+    let is_missing = |name: &&String| {
+        !present.contains(name)
+            && model.protection(ConfigObjectKind::Middleware, name).restricts_access()
+    };
     let is_exemption = SiteRole::of(path_name, path) == Some(SiteRole::Exemption);
     let forgeable = |name: &str| {
         let middlewares = &merged.configuration.http.middlewares;

@@ -12,8 +12,9 @@ use std::sync::Arc;
 use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{Configuration, Router, TcpRouter, TlsOptions};
+use config::protection::{Protection, ProtectionModel, RouterView};
 use provider_api::MergedProviderConfig;
-use routing::compile::{AccessCheck, CompileInput, RouterProtection, effective_priority};
+use routing::compile::{CompileInput, effective_priority};
 use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
 use routing::{provider_of, qualify};
 
@@ -158,7 +159,10 @@ fn qualify_all(names: &[String], owner: &str) -> BTreeSet<String> {
 /// A router's protection, with its parsed rule.
 struct Route<'a> {
     name: &'a str,
-    protection: RouterProtection<'a>,
+    router: RouterView<'a>,
+    /// Qualified names.
+    parents: BTreeSet<String>,
+    protection: Protection,
     syntax: RuleSyntax,
     http: Option<(&'a Router, Rule)>,
     /// Empty if the rule may match any.
@@ -172,7 +176,9 @@ impl<'a> Route<'a> {
         let rule = Rule::parse(&router.rule, syntax).ok()?;
         Some(Self {
             name,
-            protection: input.protection_model().http_router(name, router),
+            protection: input.protection_model().router_protection(name, router),
+            router: router.into(),
+            parents: qualify_all(&router.parent_refs, name),
             syntax,
             hosts: rule.matched_hostnames().unwrap_or_default(),
             http: Some((router, rule)),
@@ -186,7 +192,9 @@ impl<'a> Route<'a> {
         let names = rule.server_names().iter().filter(|_| !router.rule.contains(['!', '|']));
         Some(Self {
             name,
-            protection: input.protection_model().tcp_router(name, router),
+            protection: input.protection_model().router_protection(name, router),
+            router: router.into(),
+            parents: BTreeSet::new(),
             syntax,
             http: None,
             hosts: names.map(|it| it.to_lowercase()).collect(),
@@ -205,10 +213,10 @@ impl<'a> Route<'a> {
         let first = exposed.first()?.name;
         // A rule cannot contain one of another syntax, so it then matches nothing.
         let rules = exposed.iter().map(|route| {
-            if route.syntax == self.syntax { route.protection.rule } else { self.protection.rule }
+            if route.syntax == self.syntax { route.router.rule } else { self.router.rule }
         });
         Some((
-            format!("({}) && !({})", self.protection.rule, rules.collect::<Vec<_>>().join(" || ")),
+            format!("({}) && !({})", self.router.rule, rules.collect::<Vec<_>>().join(" || ")),
             format!("does not serve the requests that router {first} protects: this node lacks it"),
         ))
     }
@@ -217,26 +225,25 @@ impl<'a> Route<'a> {
     fn inherits(&self, missing: &Route<'_>, merged: &MergedConfig) -> bool {
         let is_wide =
             |hosts: &[String]| hosts.is_empty() || hosts.iter().any(|it| it.contains('*'));
-        let entry_points = match missing.protection.entry_points {
+        let entry_points = match missing.router.entry_points {
             [] => &merged.models.default_entry_points[..],
             listed => listed,
         };
-        let is_shared = |parent: &String| {
-            missing.protection.parents.iter().any(|it| it == merged.configured_name(parent))
-        };
+        let is_shared =
+            |parent: &String| missing.parents.iter().any(|it| it == merged.configured_name(parent));
         let http = self.http.as_ref().zip(missing.http.as_ref());
         let is_site_path = || {
             http.is_some_and(|((own, _), (main, _))| {
                 inherits_protection(merged.configured_name(self.name), own, missing.name, main)
             })
         };
-        self.protection.parents.is_empty() == missing.protection.parents.is_empty()
+        self.parents.is_empty() == missing.parents.is_empty()
             && (is_wide(&self.hosts)
                 || is_wide(&missing.hosts)
                 || self.hosts.iter().any(|it| missing.hosts.contains(it)))
-            && (self.protection.parents.iter().any(is_shared)
-                || self.protection.entry_points.iter().any(|it| entry_points.contains(it)))
-            && (self.protection.is_tls || !missing.protection.is_tls)
+            && (self.parents.iter().any(is_shared)
+                || self.router.entry_points.iter().any(|it| entry_points.contains(it)))
+            && (self.router.is_tls || !missing.router.is_tls)
             && provider_of(self.name) != INTERNAL_PROVIDER
             && (self.priority <= missing.priority || is_site_path())
             && http.is_none_or(|((_, own), (_, other))| !own.is_disjoint(other))
@@ -245,19 +252,18 @@ impl<'a> Route<'a> {
     /// Returns `true` if this router has the access control of the other, as after a renaming.
     fn replaces(&self, missing: &Route<'_>) -> bool {
         let own = &self.protection;
-        let required = &missing.protection.checks;
-        let is_same_rule = own.rule == missing.protection.rule;
-        if required.is_empty() {
+        let required = &missing.protection;
+        let is_same_rule = self.router.rule == missing.router.rule;
+        if !required.restricts_access() {
             // It only leads to protected routers, or this node has other versions of its checks.
             let is_parent =
                 missing.http.as_ref().is_some_and(|(router, _)| router.service.is_empty());
-            return is_same_rule && (own.restricts_access() || own.is_tls || is_parent);
+            return is_same_rule && (own.restricts_access() || self.router.is_tls || is_parent);
         }
         // Middlewares and services are often renamed with their router.
         let is_renamed =
             is_same_rule && self.priority == missing.priority && own.restricts_access();
-        let mut lacking = required.difference(&own.checks);
-        lacking.all(|check| is_renamed && !matches!(check, AccessCheck::ClientCertificate(_)))
+        own.lacks(required).all(|check| is_renamed && !check.is_client_certificate())
     }
 }
 

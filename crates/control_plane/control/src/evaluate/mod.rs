@@ -25,10 +25,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::Diagnostic;
+use config::protection::ProtectionModel;
 use config::static_config::StaticConfiguration;
 use exchange::MiddlewareFactory;
-use provider_api::MergedProviderConfig;
-use routing::compile::{CompileInput, CompileOutput, RuntimeStatus, compile};
+use provider_api::{ExternalObjects, MergedProviderConfig};
+use routing::compile::{CompileInput, CompileOutput, MergedObjects, RuntimeStatus, compile};
 
 pub(crate) use self::fail_closed::FailClosedPolicy;
 use self::fail_closed::needs_unparsable_service;
@@ -82,7 +83,23 @@ pub fn evaluate(
     built_in: &BuiltInServices,
 ) -> EvaluatedConfig {
     let updates: Vec<&MergedProviderConfig> = updates.iter().collect();
-    evaluate_next(static_configuration, &updates, built_in, None, None, 1)
+    let resolve = |update: &&_| resolve_conflicts(update, &updates, static_configuration, built_in);
+    let resolved: Vec<_> = updates.iter().map(resolve).collect();
+    let updates = resolved.iter().zip(updates).map(|(new, old)| new.as_ref().unwrap_or(old));
+    evaluate_next(static_configuration, &Vec::from_iter(updates), built_in, None, None, 1)
+}
+
+/// Resolves the conflicting names of one provider, if it has any, with the objects of the others.
+pub(crate) fn resolve_conflicts(
+    update: &MergedProviderConfig,
+    providers: &[&MergedProviderConfig],
+    static_configuration: &StaticConfiguration,
+    built_in: &BuiltInServices,
+) -> Option<MergedProviderConfig> {
+    let experimental = static_configuration.experimental.as_ref();
+    let model = MergedObjects::new(&update.configuration, experimental, &*built_in.factory);
+    let restriction = &|middleware: &_| model.restriction(middleware);
+    update.resolve_conflicts(ExternalObjects { providers, restriction })
 }
 
 /// Evaluates configurations that replace previous ones. `addresses` holds the resolved addresses of

@@ -3,8 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use config::decode_dynamic::ConfigObjectKind;
+use config::protection::{AccessCheck, ProtectionModel};
 use config::static_config::Experimental;
-use routing::compile::{AccessCheck, ProtectionModel};
+use routing::compile::MergedObjects;
 use routing::split_name;
 
 use super::fragment_export::fragment_key;
@@ -17,21 +18,29 @@ pub(super) fn by_key(
 ) -> HashMap<String, bool> {
     let merged = evaluated.merged();
     let all = &merged.configuration;
-    let model = ProtectionModel::new(all, experimental, &*evaluated.factory);
+    let model = MergedObjects::new(all, experimental, &*evaluated.factory);
     // These routers have the TLS options of their entry points. The middlewares of an entry point
     // do not count: they also apply to any router that would take the requests.
-    let is_certificate = |check: &AccessCheck| matches!(check, AccessCheck::ClientCertificate(_));
     let with_mtls = all.http.routers.iter().filter(|(name, router)| {
-        router.tls.is_some() && model.http_router(name, router).checks.iter().any(is_certificate)
+        router.tls.is_some()
+            && model
+                .router_protection(name, router.as_ref())
+                .checks
+                .iter()
+                .any(AccessCheck::is_client_certificate)
     });
     let with_mtls: HashSet<_> = with_mtls.map(|(name, _)| merged.configured_name(name)).collect();
     let http = merged.routers.iter().map(|(name, router)| {
-        let is_protected =
-            with_mtls.contains(name.as_str()) || model.http_router(name, router).restricts_access();
+        let is_protected = with_mtls.contains(name.as_str())
+            || model.router_protection(name, router.as_ref()).restricts_access();
         (ConfigObjectKind::Router, name, is_protected)
     });
     let tcp = all.tcp.routers.iter().map(|(name, router)| {
-        (ConfigObjectKind::TcpRouter, name, model.tcp_router(name, router).restricts_access())
+        (
+            ConfigObjectKind::TcpRouter,
+            name,
+            model.router_protection(name, router).restricts_access(),
+        )
     });
     let udp = all.udp.routers.keys().map(|name| (ConfigObjectKind::UdpRouter, name, false));
     let routers = http.chain(tcp).chain(udp).map(|(kind, qualified, is_protected)| {

@@ -4,6 +4,7 @@
 mod conflicts;
 mod incremental_merge;
 mod merge;
+mod replica_sources;
 mod replicas;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,10 @@ use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use config::dynamic::Configuration;
 
+pub use self::conflicts::ExternalObjects;
 use self::incremental_merge::MergeResult;
+pub use self::replica_sources::ConflictingSources;
+use self::replica_sources::ReplicaSources;
 use crate::LastGoodSource;
 use crate::merged_config::MergedProviderConfig;
 use crate::provider::{ConfigFragment, DuplicateNamePolicy, UnmergedProviderConfig};
@@ -29,6 +33,7 @@ pub struct SourceSet {
 }
 
 /// The state of one source.
+#[derive(Clone, Debug, PartialEq)]
 struct SourceState {
     name: Arc<str>,
     /// The last known good content.
@@ -80,10 +85,11 @@ impl SourceSet {
             // A change to one source can rename the objects of others, so nothing is patched.
             self.merge_cache = None;
             self.replace_sources(sources);
-            let (sources, owners) =
-                conflicts::resolve(&provider, &self.states, &delivery.service_names);
-            let update = merge::merge(&sources, duplicate_policy).update;
-            MergedProviderConfig { owners: Arc::new(owners), ..update }
+            let sources = ReplicaSources {
+                states: self.states.clone(),
+                service_names: delivery.service_names,
+            };
+            Arc::new(sources).merge(&provider, ExternalObjects::UNKNOWN)
         } else {
             self.merge_incrementally(sources, duplicate_policy)
         };

@@ -11,6 +11,7 @@ use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
 use config::dynamic::{HttpConfiguration, Middleware, Router, RouterTls, Service};
 use config::host_limit::{allowlist, pattern_covers_host};
 use config::labels::Labels;
+use config::protection::{Definition, ProtectionModel};
 use config::{Diagnostic, SourceLocation};
 use routing::rule::{Rule, RuleSyntax};
 use serde::Serialize;
@@ -61,7 +62,13 @@ impl HostnameLimit<'_> {
         let configurations = valid_parts.chain([&decoded.configuration]);
         let mut blocked = DecodedConfig::default();
         for (name, router) in configurations.flat_map(|objects| &objects.http.routers) {
-            if !may_restrict_access(router, decoded) {
+            let protection = ContainerObjects(decoded).router_protection(name, router.as_ref());
+            // Any other router has the default TLS options too.
+            if protection
+                .checks
+                .iter()
+                .all(|check| check.name == "default" && check.is_client_certificate())
+            {
                 continue;
             }
             let Some(rule) = blocking_rule(&router.rule, self.rule_syntax(router), self.hostnames)
@@ -186,12 +193,18 @@ impl HostnameLimit<'_> {
     }
 }
 
-/// Any middleware counts, and so does a service that the container does not define validly.
-fn may_restrict_access(router: &Router, decoded: &DecodedConfig) -> bool {
-    let service = decoded.configuration.http.services.get(router.service.as_str());
-    !router.middlewares.is_empty()
-        || router.tls.as_ref().is_some_and(|tls| !tls.options.is_empty())
-        || service.is_none_or(|service| !service.middlewares.is_empty())
+/// The valid objects of one container.
+struct ContainerObjects<'a>(&'a DecodedConfig);
+
+impl ProtectionModel for ContainerObjects<'_> {
+    fn find<'a>(
+        &'a self,
+        _: ConfigObjectKind,
+        name: &'a str,
+        _: Option<usize>,
+    ) -> Option<Definition<'a>> {
+        Some(Definition::new(&self.0.configuration, name))
+    }
 }
 
 fn check_values(object: &impl Serialize) -> Result<(), String> {

@@ -2,7 +2,7 @@
 //!
 //! Traefik drops an invalid router, and a wider one then matches its requests. If the error was in
 //! the access control, that exposes the site. So Ferrovia keeps such a router and denies all its
-//! requests if it has an [access check](super::AccessCheck), or a router below it has one.
+//! requests if it has an [access check](config::protection::AccessCheck), or a router below it has one.
 
 use std::cell::OnceCell;
 use std::collections::HashSet;
@@ -10,17 +10,18 @@ use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Router;
+use config::protection::ProtectionModel;
 use exchange::{Exchange, InternalService, LocalFuture, Preview, Response, ready};
 use http::StatusCode;
 use telemetry::ReasonCode;
 
-use super::{CompileInput, ProtectionModel};
-use crate::{Service, ServiceKind};
+use super::{CompileInput, MergedObjects};
+use crate::{Service, ServiceKind, qualify};
 
 /// The HTTP routers that fail closed instead of being dropped.
 pub(super) struct ProtectedRouters<'a> {
     input: &'a CompileInput<'a>,
-    model: ProtectionModel<'a>,
+    model: MergedObjects<'a>,
     ancestors: OnceCell<HashSet<String>>,
 }
 
@@ -30,10 +31,26 @@ impl<'a> ProtectedRouters<'a> {
     }
 
     pub(super) fn contains(&self, name: &str, router: &Router) -> bool {
-        let model = &self.model;
         (self.input.fails_closed)(ConfigObjectKind::Router, name)
-            || model.http_router(name, router).restricts_access()
-            || self.ancestors.get_or_init(|| model.protecting_ancestors()).contains(name)
+            || self.model.router_protection(name, router).restricts_access()
+            || self.ancestors.get_or_init(|| self.protecting_ancestors()).contains(name)
+    }
+
+    /// Returns the routers above those with access control. Dropping one would drop that protection.
+    fn protecting_ancestors(&self) -> HashSet<String> {
+        let routers = &self.input.configuration.http.routers;
+        let protected = routers.iter().filter(|(name, router)| {
+            !router.parent_refs.is_empty()
+                && self.model.protection(ConfigObjectKind::Router, name).restricts_access()
+        });
+        let mut pending: Vec<String> = protected.map(|(name, _)| name.clone()).collect();
+        let mut ancestors = HashSet::new();
+        while let Some(name) = pending.pop() {
+            let parents = routers.get(&name).into_iter().flat_map(|router| &router.parent_refs);
+            let parents = parents.map(|parent| qualify(parent, &name).into_owned());
+            pending.extend(parents.filter(|parent| ancestors.insert(parent.clone())));
+        }
+        ancestors
     }
 }
 

@@ -47,7 +47,7 @@ pub use self::certificate_usage::CertificateUsage;
 pub use self::composite_services::reports_health;
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
-pub use self::protection::{AccessCheck, ProtectionModel, RouterProtection};
+pub use self::protection::MergedObjects;
 pub use self::runtime_status::{
     CompiledLayer4Service, CompiledService, ExposedMiddlewareState, Layer4ObjectInfo,
     MiddlewareInfo, ObjectStatus, RouterInfo, RuntimeStatus, ServiceInfo,

@@ -83,6 +83,8 @@ impl Cluster {
         }
         let docker = self.docker.merge("docker".into(), delivery);
         let Self { static_configuration: settings, built_in, .. } = &*self;
+        let docker =
+            resolve_conflicts(&docker, &[&self.file], settings, built_in).unwrap_or(docker);
         let previous = self.control_node.as_ref();
         let control = evaluate_next(settings, &[&self.file, &docker], built_in, previous, None, 1);
 

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
-use config::dynamic::{AccessRestriction, Middleware, TcpMiddleware};
+use config::dynamic::{Middleware, TcpMiddleware};
 
-use super::protocol::{HTTP, Protocol, RouterView, TCP, local_name};
+use super::protocol::{HTTP, Protocol, TCP, local_name};
+use super::source_scope::{ExternalObjects, SourceScope};
 use crate::ServiceIdentity;
 use crate::sources::SourceState;
 
@@ -79,12 +80,11 @@ pub(super) fn defined_names(content: &DecodedConfig, kind: ConfigObjectKind) -> 
     valid.chain(rejected.map(|rejected| &rejected.name)).map(String::as_str).collect()
 }
 
-/// Something that a request passes. Steps are compared by their settings where those are known.
+/// A part of a definition. Definitions are the same if their steps are.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Step<'a> {
     Http(&'a Middleware),
     Tcp(&'a TcpMiddleware),
-    TlsOptions(&'a str),
     /// Only its text is known, as for another provider's middleware.
     Opaque(&'a str),
     /// An invalid object. Instances of one service share its last known good version.
@@ -94,25 +94,11 @@ pub(super) enum Step<'a> {
     },
 }
 
-impl Step<'_> {
-    fn may_decide_access(&self) -> bool {
-        match self {
-            Self::Http(middleware) => {
-                middleware.kinds().next().is_none()
-                    || middleware.access_restriction() != AccessRestriction::AllClients
-            }
-            Self::Tcp(middleware) => {
-                middleware.access_restriction() != AccessRestriction::AllClients
-            }
-            Self::TlsOptions(_) | Self::Opaque(_) | Self::Invalid { .. } => true,
-        }
-    }
-}
-
 /// The definitions of all sources. A source is identified by its position in `instances`.
 pub(super) struct Definitions<'a> {
     pub(super) provider: &'a str,
     pub(super) instances: &'a [Instance<'a>],
+    pub(super) external: ExternalObjects<'a>,
     /// The sources that define each name, in ascending order.
     sources: BTreeMap<(ConfigObjectKind, &'a str), Vec<usize>>,
     /// The middlewares that may decide access, and on which unrelated services disagree.
@@ -120,7 +106,11 @@ pub(super) struct Definitions<'a> {
 }
 
 impl<'a> Definitions<'a> {
-    pub(super) fn new(provider: &'a str, instances: &'a [Instance<'a>]) -> Self {
+    pub(super) fn new(
+        provider: &'a str,
+        instances: &'a [Instance<'a>],
+        external: ExternalObjects<'a>,
+    ) -> Self {
         let mut sources = BTreeMap::<_, Vec<usize>>::new();
         for (source, instance) in instances.iter().enumerate() {
             for kind in [HTTP, TCP].into_iter().flat_map(Protocol::kinds) {
@@ -129,7 +119,8 @@ impl<'a> Definitions<'a> {
                 }
             }
         }
-        let mut definitions = Self { provider, instances, sources, ambiguous: HashSet::new() };
+        let mut definitions =
+            Self { provider, instances, external, sources, ambiguous: HashSet::new() };
         for kind in [HTTP.middleware, TCP.middleware] {
             let names = definitions.shared_names(kind).map(|(name, _)| (kind, name));
             let names = names.filter(|(_, name)| definitions.services_disagree(kind, name));
@@ -224,46 +215,12 @@ impl<'a> Definitions<'a> {
         Some(&service.middlewares)
     }
 
-    pub(super) fn service_access_control(&self, source: usize, name: &'a str) -> Vec<Step<'a>> {
-        match self.service_middlewares(source, name) {
-            Some(listed) => self.access_control(source, HTTP.middleware, listed),
-            None => vec![Step::Invalid { name, service: self.instances[source].service }],
-        }
+    pub(super) fn scope(&self, source: usize) -> SourceScope<'_, 'a> {
+        SourceScope { definitions: self, source }
     }
 
-    pub(super) fn router_access_control(
-        &self,
-        source: usize,
-        protocol: Protocol,
-        name: &'a str,
-        router: &RouterView<'a>,
-    ) -> Vec<Step<'a>> {
-        let mut steps = self.access_control(source, protocol.middleware, router.middlewares);
-        // Named TLS options may require client certificates.
-        let options = router.tls_options.filter(|options| !["", "default"].contains(options));
-        steps.extend(options.map(Step::TlsOptions));
-        if router.is_invalid {
-            steps.push(Step::Invalid { name, service: self.instances[source].service });
-        }
-        steps
-    }
-
-    /// Returns the steps of a source's list of middlewares that may decide access.
-    fn access_control(
-        &self,
-        source: usize,
-        kind: ConfigObjectKind,
-        listed: &'a [String],
-    ) -> Vec<Step<'a>> {
-        let steps = listed.iter().flat_map(|reference| match self.local_name(reference) {
-            Some(name) => self.middleware_steps(source, kind, name),
-            None => vec![Step::Opaque(reference)],
-        });
-        steps.filter(Step::may_decide_access).collect()
-    }
-
-    /// Returns the source whose middleware `user` gets under this name: its own, or else the oldest.
-    fn find(&self, user: usize, kind: ConfigObjectKind, name: &str) -> Option<usize> {
+    /// Returns the source whose object `user` gets under this name: its own, or else the oldest.
+    pub(super) fn find(&self, user: usize, kind: ConfigObjectKind, name: &str) -> Option<usize> {
         if self.defines(user, kind, name) {
             return Some(user);
         }
@@ -276,9 +233,12 @@ impl<'a> Definitions<'a> {
         let mut services = HashSet::new();
         let sources = self.sources(kind, name).iter();
         let oldest = sources.filter(|&&source| services.insert(self.instances[source].service));
-        let all: Vec<_> = oldest.map(|&source| self.middleware_steps(source, kind, name)).collect();
-        all.iter().any(|steps| *steps != all[0])
-            && all.iter().flatten().any(Step::may_decide_access)
+        let oldest: Vec<usize> = oldest.copied().collect();
+        let first = self.middleware_steps(oldest[0], kind, name);
+        let decides_access =
+            |&source: &usize| self.scope(source).local_protection(kind, name).restricts_access();
+        oldest.iter().any(|&source| self.middleware_steps(source, kind, name) != first)
+            && oldest.iter().any(decides_access)
     }
 }
 

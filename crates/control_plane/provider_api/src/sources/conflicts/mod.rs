@@ -4,22 +4,27 @@
 //! is. Without conflicts, the sources stay unchanged.
 //!
 //! - Who defines a name, and what a list of middlewares does: `definitions.rs`
+//! - The access control of its objects: `source_scope.rs`
 //! - The changes to one source: `source_edits.rs`
 //! - HTTP and TCP objects behind one interface: `protocol.rs`
 
 mod definitions;
 mod protocol;
 mod source_edits;
+mod source_scope;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
+use config::protection::Protection;
 
 use self::definitions::{Definitions, Step};
-use self::protocol::{HTTP, Protocol, RouterView, TCP};
+use self::protocol::{HTTP, Protocol, TCP};
 use self::source_edits::SourceEdits;
+pub use self::source_scope::ExternalObjects;
+use self::source_scope::RouterDefinition;
 use super::SourceState;
 use crate::ObjectOwners;
 
@@ -28,9 +33,10 @@ pub(super) fn resolve(
     provider: &str,
     states: &[SourceState],
     service_names: &HashMap<Arc<str>, String>,
+    external: ExternalObjects<'_>,
 ) -> (Vec<SourceState>, ObjectOwners) {
     let instances = definitions::list_instances(states, service_names);
-    let definitions = Definitions::new(provider, &instances);
+    let definitions = Definitions::new(provider, &instances, external);
     let mut resolver = ConflictResolver {
         definitions: &definitions,
         edits: instances.iter().map(|_| SourceEdits::default()).collect(),
@@ -77,13 +83,7 @@ struct ConflictResolver<'a> {
 struct Variant<'a> {
     name: String,
     steps: Vec<Step<'a>>,
-}
-
-/// One source's definition of a router that several define.
-struct RouterDefinition<'a> {
-    source: usize,
-    router: RouterView<'a>,
-    access_control: Vec<Step<'a>>,
+    protection: Protection,
 }
 
 impl<'a> ConflictResolver<'a> {
@@ -117,12 +117,13 @@ impl<'a> ConflictResolver<'a> {
     fn resolve_services(&mut self) {
         let definitions = self.definitions;
         for (name, sources) in definitions.shared_names(HTTP.service) {
-            let oldest = definitions.service_access_control(sources[0], name);
+            let protection =
+                |source| definitions.scope(source).local_protection(HTTP.service, name);
+            let oldest = protection(sources[0]);
             let listed = definitions.service_middlewares(sources[0], name);
             for &source in &sources[1..] {
-                let access_control = definitions.service_access_control(source, name);
-                if !includes(&oldest, &access_control) {
-                    let variant = self.rename(source, HTTP.service, name, access_control);
+                if !oldest.includes(&protection(source)) {
+                    let variant = self.rename(source, HTTP.service, name, Vec::new());
                     let outcome = format!("its own routers use this definition as {variant:?}");
                     self.report(source, HTTP.service, name, &outcome);
                 } else if let Some(listed) = listed.filter(|listed| !listed.is_empty())
@@ -145,12 +146,7 @@ impl<'a> ConflictResolver<'a> {
     fn resolve_routers(&mut self, protocol: Protocol) {
         let definitions = self.definitions;
         for (name, sources) in definitions.shared_names(protocol.router) {
-            let define = |&source: &usize| {
-                let router = protocol.router_view(definitions.content(source), name);
-                let access_control =
-                    definitions.router_access_control(source, protocol, name, &router);
-                RouterDefinition { source, router, access_control }
-            };
+            let define = |&source: &usize| definitions.scope(source).router(protocol, name);
             let all: Vec<RouterDefinition<'a>> = sources.iter().map(define).collect();
             for loser in &all[1..] {
                 self.protect_loser(protocol, name, loser, &all);
@@ -181,15 +177,14 @@ impl<'a> ConflictResolver<'a> {
         let is_exposed = |other: &RouterDefinition<'a>| {
             !loser.protects(other) && !self.reached_services(protocol, loser, other).is_empty()
         };
-        if loser.router.is_invalid && is_replica || all.iter().any(is_exposed) {
+        if loser.router.is_unreadable && is_replica || all.iter().any(is_exposed) {
             let services = self.definitions.names(loser.source, protocol.service);
             self.withhold(protocol, name, loser.source, services);
             return;
         }
         self.withhold(protocol, name, loser.source, withheld);
         // Replicas share the new name only if they agree on the rule and the service too.
-        let mut steps = loser.access_control.clone();
-        steps.extend([loser.router.rule, loser.router.service].map(Step::Opaque));
+        let steps = [loser.router.rule, loser.router.service].map(Step::Opaque).to_vec();
         let variant = self.rename(loser.source, protocol.router, name, steps);
         if loser.router.priority == winner.router.priority
             && loser.router.rule == winner.router.rule
@@ -209,7 +204,7 @@ impl<'a> ConflictResolver<'a> {
     ) -> Vec<&'a str> {
         let definitions = self.definitions;
         // An invalid router may run on its last known good version, whose service is unknown.
-        let from = if from.router.is_invalid { target } else { from };
+        let from = if from.router.is_unreadable { target } else { from };
         let service = from.router.service;
         let Some(name) = definitions.local_name(service) else {
             // Another provider's service, such as a weighted one, may lead back to the container.
@@ -233,21 +228,14 @@ impl<'a> ConflictResolver<'a> {
         withheld: &[&str],
     ) -> bool {
         let definitions = self.definitions;
-        let inspect = |name: &'a str| {
-            let router = protocol.router_view(definitions.content(source), name);
-            let mut steps = definitions.router_access_control(source, protocol, name, &router);
-            let service = definitions.local_name(router.service).unwrap_or_default();
-            if protocol == HTTP && definitions.defines(source, HTTP.service, service) {
-                steps.extend(definitions.service_access_control(source, service));
-            }
-            (steps, service)
-        };
-        let (required, _) = inspect(name);
+        let scope = definitions.scope(source);
+        let required = scope.router(protocol, name).protection;
         let is_weaker = |other: &'a str| {
-            let (present, service) = inspect(other);
-            !withheld.contains(&service) && !includes(&present, &required)
+            let RouterDefinition { router, protection, .. } = scope.router(protocol, other);
+            let service = definitions.local_name(router.service).unwrap_or_default();
+            !withheld.contains(&service) && !protection.includes(&required)
         };
-        !required.is_empty()
+        required.restricts_access()
             && definitions.names(source, protocol.router).into_iter().any(is_weaker)
     }
 
@@ -273,7 +261,12 @@ impl<'a> ConflictResolver<'a> {
     ) -> String {
         let instance = &self.definitions.instances[source];
         let variants = self.variants.entry((kind, name, instance.service)).or_default();
-        let known = variants.iter().position(|variant| variant.steps == steps);
+        let protection = self.definitions.scope(source).local_protection(kind, name);
+        let known = variants.iter().position(|variant| {
+            variant.steps == steps
+                && variant.protection.includes(&protection)
+                && protection.includes(&variant.protection)
+        });
         let position = known.unwrap_or_else(|| {
             let service =
                 instance.identity.name.replace(|letter: char| !letter.is_alphanumeric(), "-");
@@ -285,7 +278,7 @@ impl<'a> ConflictResolver<'a> {
                 number += 1;
                 candidate = format!("{name}~{service}~{number}");
             }
-            variants.push(Variant { name: candidate, steps });
+            variants.push(Variant { name: candidate, steps, protection });
             variants.len() - 1
         });
         self.edits[source].renames.insert((kind, name), variants[position].name.clone());
@@ -304,16 +297,4 @@ impl<'a> ConflictResolver<'a> {
             .with_hint("rename one of them, unless this is a rolling update");
         self.edits[source].diagnostics.push(diagnostic);
     }
-}
-
-impl RouterDefinition<'_> {
-    /// Returns `true` if this definition has all the access control of `other`.
-    fn protects(&self, other: &Self) -> bool {
-        includes(&self.access_control, &other.access_control)
-            && self.router.keeps_client_limits_of(&other.router)
-    }
-}
-
-fn includes<'a>(present: &[Step<'a>], required: &[Step<'a>]) -> bool {
-    required.iter().all(|step| present.contains(step))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
 use config::dynamic::Configuration;
+use config::protection::RouterView;
 
 /// The kinds of objects of a protocol with middlewares.
 #[derive(Clone, Copy, PartialEq)]
@@ -32,31 +33,10 @@ impl Protocol {
 
     /// Returns a source's router, or the valid part of an invalid one.
     pub(super) fn router_view<'a>(self, content: &'a DecodedConfig, name: &str) -> RouterView<'a> {
-        macro_rules! view {
-            ($router:ident) => {
-                RouterView {
-                    rule: &$router.rule,
-                    priority: match $router.priority {
-                        0 => i64::try_from($router.rule.len()).unwrap_or(i64::MAX),
-                        priority => priority,
-                    },
-                    entry_points: &$router.entry_points,
-                    tls_options: $router.tls.as_ref().map(|tls| tls.options.as_str()),
-                    middlewares: &$router.middlewares,
-                    service: &$router.service,
-                    is_invalid: $router.is_unreadable,
-                }
-            };
-        }
         let partial = content.rejected.iter().filter_map(|object| object.valid_part.as_deref());
-        let found = [&content.configuration].into_iter().chain(partial).find_map(|objects| {
-            if self == HTTP {
-                objects.http.routers.get(name).map(|router| view!(router))
-            } else {
-                objects.tcp.routers.get(name).map(|router| view!(router))
-            }
-        });
-        found.unwrap_or(RouterView { is_invalid: true, ..RouterView::default() })
+        let mut all = [&content.configuration].into_iter().chain(partial);
+        let found = all.find_map(|objects| RouterView::find(objects, self.router, name));
+        found.unwrap_or(RouterView { is_unreadable: true, ..RouterView::default() })
     }
 
     pub(super) fn set_priority(self, objects: &mut Configuration, router: &str, priority: i64) {
@@ -95,39 +75,6 @@ impl Protocol {
         {
             balancer.servers.clear();
         }
-    }
-}
-
-/// The settings that HTTP and TCP routers have in common.
-#[derive(Default)]
-pub(super) struct RouterView<'a> {
-    pub(super) rule: &'a str,
-    /// The effective priority, which defaults to the length of the rule.
-    pub(super) priority: i64,
-    entry_points: &'a [String],
-    /// `None` without TLS.
-    pub(super) tls_options: Option<&'a str>,
-    pub(super) middlewares: &'a [String],
-    pub(super) service: &'a str,
-    pub(super) is_invalid: bool,
-}
-
-impl RouterView<'_> {
-    pub(super) fn has_same_requests(&self, other: &Self) -> bool {
-        self.rule == other.rule
-            && self.priority == other.priority
-            && self.entry_points == other.entry_points
-            && self.tls_options.is_some() == other.tls_options.is_some()
-    }
-
-    /// Returns `false` if `other` excludes clients, by its entry points or by `ClientIP`, that this
-    /// router may accept.
-    pub(super) fn keeps_client_limits_of(&self, other: &Self) -> bool {
-        let has_no_more_entry_points = other.entry_points.is_empty()
-            || !self.entry_points.is_empty()
-                && self.entry_points.iter().all(|name| other.entry_points.contains(name));
-        has_no_more_entry_points
-            && (self.rule == other.rule || !other.rule.to_ascii_lowercase().contains("clientip"))
     }
 }
 

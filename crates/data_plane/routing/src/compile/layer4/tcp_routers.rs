@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{TcpRouter, TlsOptions};
+use config::protection::ProtectionModel;
 
 use super::services::Layer4ServiceBuilder;
 use super::tcp_middlewares::TcpMiddlewareBuilder;
@@ -147,16 +148,16 @@ impl Builder<'_, '_, '_, '_> {
         let name = self.router_name;
         let syntax = resolve_rule_syntax(&router.rule_syntax, self.input);
         let rule = ConnectionRule::parse(&router.rule, syntax).ok()?;
-        let protection = self.input.protection_model().tcp_router(name, router);
+        let protection = self.input.protection_model().router_protection(name, router);
         let is_protected = protection.restricts_access()
             || (self.input.fails_closed)(ConfigObjectKind::TcpRouter, name);
-        let can_match = protection.is_tls || !has_hostname(rule.server_names());
+        let can_match = router.tls.is_some() || !has_hostname(rule.server_names());
         (is_protected && can_match).then(|| TcpRouterEntry {
             rule,
             priority: router.priority,
             tie_breaker: (provider_precedence(self.input, name), name.into()),
             route: None,
-            is_tls: protection.is_tls,
+            is_tls: router.tls.is_some(),
         })
     }
 

@@ -1,0 +1,107 @@
+//! Resolves the references of one source, for the protection model.
+
+use std::sync::LazyLock;
+
+use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::{AccessRestriction, Configuration, Middleware, TlsOptions};
+use config::protection::{Definition, Protection, ProtectionModel, RouterView};
+use config::qualified_names::split_name;
+
+use super::definitions::Definitions;
+use super::protocol::Protocol;
+use crate::MergedProviderConfig;
+
+/// What a provider's references can lead to, outside that provider.
+#[derive(Clone, Copy)]
+pub struct ExternalObjects<'a> {
+    pub providers: &'a [&'a MergedProviderConfig],
+    /// As [`ProtectionModel::restriction`].
+    pub restriction: &'a dyn Fn(&Middleware) -> Option<AccessRestriction>,
+}
+
+impl<'a> ExternalObjects<'a> {
+    /// Resolves nothing, so every external reference counts as a check.
+    pub(in crate::sources) const UNKNOWN: Self =
+        Self { providers: &[], restriction: &|settings| Some(settings.access_restriction()) };
+
+    fn find(&self, kind: ConfigObjectKind, name: &'a str) -> Option<Definition<'a>> {
+        let (key, provider) = split_name(name);
+        // Only the default TLS options have no provider.
+        let is_owner = |update: &&&MergedProviderConfig| match provider {
+            "" => update.locations.sources.iter().any(|source| source.defines(kind, key)),
+            _ => *update.provider == *provider,
+        };
+        match self.providers.iter().find(is_owner) {
+            Some(owner) => Some(Definition::new(&owner.configuration, key)),
+            None if self.providers.is_empty() => None,
+            None => Some(Definition::new(&BUILT_IN_OBJECTS, name)),
+        }
+    }
+}
+
+/// All objects, as one source sees them.
+pub(super) struct SourceScope<'d, 'a> {
+    pub(super) definitions: &'d Definitions<'a>,
+    pub(super) source: usize,
+}
+
+/// One source's definition of a router.
+pub(super) struct RouterDefinition<'a> {
+    pub(super) source: usize,
+    pub(super) router: RouterView<'a>,
+    pub(super) protection: Protection,
+}
+
+impl RouterDefinition<'_> {
+    /// Returns `true` if this definition has all the access control of `other`.
+    pub(super) fn protects(&self, other: &Self) -> bool {
+        self.protection.includes(&other.protection)
+            && self.router.keeps_client_limits_of(&other.router)
+    }
+}
+
+impl<'a> SourceScope<'_, 'a> {
+    pub(super) fn router(&self, protocol: Protocol, name: &str) -> RouterDefinition<'a> {
+        let router = protocol.router_view(self.definitions.content(self.source), name);
+        let protection = self.router_protection(&self.qualify(name), router);
+        RouterDefinition { source: self.source, router, protection }
+    }
+
+    pub(super) fn local_protection(&self, kind: ConfigObjectKind, name: &str) -> Protection {
+        self.protection(kind, &self.qualify(name))
+    }
+
+    fn qualify(&self, name: &str) -> String {
+        format!("{name}@{}", self.definitions.provider)
+    }
+}
+
+impl ProtectionModel for SourceScope<'_, '_> {
+    fn find<'a>(
+        &'a self,
+        kind: ConfigObjectKind,
+        name: &'a str,
+        scope: Option<usize>,
+    ) -> Option<Definition<'a>> {
+        let definitions = self.definitions;
+        let (key, provider) = split_name(name);
+        if provider != definitions.provider {
+            let found = definitions.external.find(kind, name)?;
+            // Its references get the plain names, as for a source that defines nothing.
+            return Some(Definition { scope: Some(usize::MAX), ..found });
+        }
+        let owner = definitions.find(scope.unwrap_or(self.source), kind, key)?;
+        let objects = &definitions.content(owner).configuration;
+        Some(Definition { objects, key, scope: Some(owner) })
+    }
+
+    fn restriction(&self, middleware: &Middleware) -> Option<AccessRestriction> {
+        (self.definitions.external.restriction)(middleware)
+    }
+}
+
+static BUILT_IN_OBJECTS: LazyLock<Configuration> = LazyLock::new(|| {
+    let mut objects = Configuration::default();
+    objects.tls.options.insert("default".to_owned(), TlsOptions::default());
+    objects
+});

@@ -1,0 +1,67 @@
+//! Merges sources that may be replicas. Their conflicts depend on the objects of other providers, so
+//! the control plane resolves them again once it has those.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::conflicts::{self, ExternalObjects};
+use super::{SourceState, merge};
+use crate::{DuplicateNamePolicy, MergedProviderConfig};
+
+/// The sources of one delivery, before their conflicts are resolved.
+#[derive(Debug, PartialEq)]
+pub(super) struct ReplicaSources {
+    pub(super) states: Vec<SourceState>,
+    pub(super) service_names: HashMap<Arc<str>, String>,
+}
+
+/// The input of a merge that had conflicts.
+#[derive(Clone, Debug)]
+pub struct ConflictingSources {
+    sources: Arc<ReplicaSources>,
+    /// The number of diagnostics that the merge has added, after those of the provider.
+    diagnostic_count: usize,
+}
+
+impl PartialEq for ConflictingSources {
+    fn eq(&self, other: &Self) -> bool {
+        self.sources == other.sources
+    }
+}
+
+impl ReplicaSources {
+    pub(super) fn merge(
+        self: Arc<Self>,
+        provider: &str,
+        external: ExternalObjects<'_>,
+    ) -> MergedProviderConfig {
+        let (sources, owners) =
+            conflicts::resolve(provider, &self.states, &self.service_names, external);
+        let update = merge::merge(&sources, DuplicateNamePolicy::Replicas).update;
+        let has_conflicts = !external.providers.is_empty()
+            || update.diagnostics.iter().any(|diagnostic| diagnostic.code == "duplicate-name");
+        let diagnostic_count = update.diagnostics.len();
+        let conflicts =
+            has_conflicts.then_some(ConflictingSources { sources: self, diagnostic_count });
+        MergedProviderConfig { owners: Arc::new(owners), conflicts, ..update }
+    }
+}
+
+impl MergedProviderConfig {
+    /// Resolves conflicting names with the objects of all providers. Returns `None` if there are no
+    /// conflicts.
+    pub fn resolve_conflicts(&self, external: ExternalObjects<'_>) -> Option<Self> {
+        let ConflictingSources { sources, diagnostic_count } = self.conflicts.clone()?;
+        let resolved = sources.merge(&self.provider, external);
+        let mut diagnostics = self.diagnostics.clone();
+        diagnostics.truncate(diagnostics.len().saturating_sub(diagnostic_count));
+        diagnostics.extend(resolved.diagnostics);
+        Some(Self {
+            provider: Arc::clone(&self.provider),
+            entry_points: self.entry_points.clone(),
+            is_partial: self.is_partial,
+            diagnostics,
+            ..resolved
+        })
+    }
+}
