@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use config::Diagnostic;
+use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Middleware;
+use config::protection::{Protection, ProtectionModel};
 use config::static_config::StaticConfiguration;
 use exchange::HandoverState;
 use provider_api::{EntryPointsByName, MergedProviderConfig, ProviderStatusReport};
 use routing::RoutingSnapshot;
-use routing::compile::RuntimeStatus;
+use routing::compile::{MergedObjects, RuntimeStatus};
 use tokio::sync::Notify;
 
 use crate::evaluate::EvaluatedConfig;
@@ -63,6 +65,14 @@ impl ControlPlaneState {
         let compiled = &self.evaluated.0.as_ref()?.compiled;
         let configured = || Some(&compiled.runtime_status.middlewares.get(name)?.middleware);
         compiled.plugin_settings(name).or_else(configured)
+    }
+
+    /// Returns the checks of an active object.
+    pub fn protection(&self, kind: ConfigObjectKind, name: &str) -> Protection {
+        let Some(evaluated) = &self.evaluated.0 else { return Protection::default() };
+        let experimental = self.static_configuration.experimental.as_ref();
+        MergedObjects::new(evaluated.configuration(), experimental, &*evaluated.factory)
+            .protection(kind, name)
     }
 
     /// Returns the middleware state that a binary upgrade hands over, by instance name.

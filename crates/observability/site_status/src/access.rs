@@ -1,10 +1,11 @@
-//! Who may use a site, according to the compiled routers that get its requests.
+//! Who may use a site, for display. The protection model says which guards an object has. This
+//! file adds whether any content is left that anonymous clients can reach.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use config::decode_dynamic::ConfigObjectKind;
 use control::ControlPlaneState;
-use exchange::Stage;
 use routing::{Route, RouteTarget, Service, ServiceKind};
 use serde::Serialize;
 
@@ -74,7 +75,12 @@ impl SiteAccess {
     }
 
     fn add_route(&mut self, state: &ControlPlaneState, route: &Route, is_guarded: bool) {
-        let is_guarded = self.add_stages(state, &route.stages) || is_guarded;
+        if &*route.service_name == "closed@internal" {
+            self.restricted_by.insert("respond".to_owned());
+            return;
+        }
+        let is_guarded =
+            self.add_guards(state, ConfigObjectKind::Router, &route.name) || is_guarded;
         match &route.target {
             RouteTarget::Service(service) => self.add_service(state, service, is_guarded),
             RouteTarget::Children(index) => {
@@ -90,15 +96,13 @@ impl SiteAccess {
     fn add_service(&mut self, state: &ControlPlaneState, service: &Arc<Service>, is_guarded: bool) {
         let (mut pending, mut seen) = (vec![(service, is_guarded)], HashSet::new());
         while let Some((service, is_guarded)) = pending.pop() {
-            let is_guarded = self.add_stages(state, &service.stages) || is_guarded;
+            let is_guarded =
+                self.add_guards(state, ConfigObjectKind::Service, &service.name) || is_guarded;
             match &service.kind {
                 ServiceKind::Nginx(nginx) => {
                     let summary = nginx.server.access_summary();
                     self.has_public |= !is_guarded && summary.has_public_location;
                     self.restricted_by.extend(summary.restrictions.into_iter().map(str::to_owned));
-                }
-                ServiceKind::Internal(internal) if internal.kind() == "closed" => {
-                    self.restricted_by.insert("respond".to_owned());
                 }
                 // It has no content.
                 ServiceKind::Internal(_) if &*service.name == "noop@internal" => {}
@@ -117,10 +121,21 @@ impl SiteAccess {
         }
     }
 
-    /// Returns `true` if the stages deny all anonymous requests.
-    fn add_stages(&mut self, state: &ControlPlaneState, stages: &[Stage]) -> bool {
+    /// Returns `true` if the object denies all anonymous requests.
+    fn add_guards(
+        &mut self,
+        state: &ControlPlaneState,
+        kind: ConfigObjectKind,
+        name: &str,
+    ) -> bool {
         let mut is_guarded = false;
-        for name in stages.iter().map(Stage::name) {
+        let checks = state.protection(kind, name).checks;
+        for check in checks.iter().filter(|check| check.applies_to_all_requests()) {
+            if check.is_denial() {
+                self.restricted_by.insert("respond".to_owned());
+                is_guarded = true;
+            }
+            let (ConfigObjectKind::Middleware, name) = (check.kind, &check.name) else { continue };
             let guard = state.active_middleware(name).filter(|it| it.denies_anonymous_clients());
             let Some(guard) = guard else { continue };
             let plugin =

@@ -108,6 +108,16 @@ impl AccessCheck {
         self.settings.is_some()
     }
 
+    /// Returns `true` unless only the requests to one child service meet it.
+    pub fn applies_to_all_requests(&self) -> bool {
+        self.branch.is_none()
+    }
+
+    /// Returns `true` for a service that denies every request.
+    pub fn is_denial(&self) -> bool {
+        self.settings == Some(CheckSettings::Denial)
+    }
+
     pub fn is_client_certificate(&self) -> bool {
         self.kind == ConfigObjectKind::TlsOptions
     }
