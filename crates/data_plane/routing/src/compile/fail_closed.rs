@@ -16,7 +16,8 @@ use http::StatusCode;
 use telemetry::ReasonCode;
 
 use super::{CompileInput, MergedObjects};
-use crate::{Service, ServiceKind, qualify};
+use crate::index::IndexedRouter;
+use crate::{RouterIndex, Service, ServiceKind, qualify};
 
 /// The HTTP routers that fail closed instead of being dropped.
 pub(super) struct ProtectedRouters<'a> {
@@ -31,8 +32,35 @@ impl<'a> ProtectedRouters<'a> {
     }
 
     pub(super) fn contains(&self, name: &str, router: &Router) -> bool {
+        self.model.router_protection(name, router).restricts_access() || self.must_stay(name)
+    }
+
+    /// Returns `true` if a closed router only requires a client certificate, and all routers that
+    /// would take its requests require the same one.
+    pub(super) fn is_redundant(&self, name: &str, index: &RouterIndex) -> bool {
+        let protection = self.model.protection(ConfigObjectKind::Router, name);
+        let ([check], Some(closed)) = (&protection.checks[..], index.router(name)) else {
+            return false;
+        };
+        if !check.is_client_certificate() || self.must_stay(name) {
+            return false;
+        }
+        let hosts = closed.rule.matched_hostnames();
+        let mut others: Vec<&IndexedRouter> =
+            match hosts.filter(|hosts| !hosts.concat().contains('*')) {
+                Some(hosts) => {
+                    hosts.iter().flat_map(|host| index.routers_for_host(host, usize::MAX)).collect()
+                }
+                None => index.entries().collect(),
+            };
+        others.retain(|other| !other.rule.is_disjoint(&closed.rule));
+        // Closed routers have no options.
+        let mut options = others.iter().filter_map(|it| it.route.tls_options.as_deref()).peekable();
+        options.peek().is_some() && options.all(|options| options == check.name)
+    }
+
+    fn must_stay(&self, name: &str) -> bool {
         (self.input.fails_closed)(ConfigObjectKind::Router, name)
-            || self.model.router_protection(name, router).restricts_access()
             || self.ancestors.get_or_init(|| self.protecting_ancestors()).contains(name)
     }
 

@@ -71,6 +71,7 @@ pub(super) fn build<'a>(
         let empty = RouterIndex::default();
         let plain = old.map_or(&empty, |old| &old.http).with_changes(&plan.dirty_routers, plain);
         let secure = old.map_or(&empty, |old| &old.https).with_changes(&plan.dirty_routers, secure);
+        let secure = builder.drop_redundant(secure, &roots, runtime);
         let (tls, gateway_hostnames) =
             (Arc::clone(&binding.settings), binding.gateway_hostnames.clone());
         let built = CompiledEntryPoint { http: plain, https: secure, tls, gateway_hostnames };
@@ -267,6 +268,27 @@ impl<'a> Builder<'_, 'a> {
             if root.router.tls.is_some() { &mut https } else { &mut http }.extend(entry);
         }
         (http, https)
+    }
+
+    /// Removes the closed routers that protect nothing, so that a fallback serves their requests.
+    fn drop_redundant(
+        &self,
+        index: RouterIndex,
+        roots: &[&Root],
+        runtime: &mut RuntimeStatus,
+    ) -> RouterIndex {
+        let mut redundant = Vec::new();
+        for root in roots {
+            let entry = index.router(&root.name);
+            if entry.is_some_and(|entry| entry.route.tls_options.is_none())
+                && self.protected.is_redundant(&root.name, &index)
+                && let Some(info) = runtime.routers.get_mut(&root.name)
+            {
+                info.fails_closed = false;
+                redundant.push(root.name.to_string());
+            }
+        }
+        if redundant.is_empty() { index } else { index.with_changes(&redundant, Vec::new()) }
     }
 
     /// Returns a router's effective TLS options, or `None` if the router is disabled.
