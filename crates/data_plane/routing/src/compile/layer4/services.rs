@@ -79,6 +79,12 @@ pub(super) fn udp_to_tcp_settings(service: &UdpService) -> TcpService {
     }
 }
 
+/// An SRV name needs no port.
+fn parse_address(server: &TcpServer) -> Option<(&str, u16)> {
+    let without_port = server.srv_name().filter(|it| *it == server.address).map(|it| (it, 0));
+    parse_host_port(&server.address).or(without_port)
+}
+
 impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
     pub(super) fn new(
         settings: Named<TcpService>,
@@ -150,6 +156,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
             (None, None) => return Err(self.record_error(name, no_kind_error(name))),
             (Some(balancer), None) => {
                 let transport = self.transports.build_for_balancer(name, balancer)?;
+                self.report_invalid_addresses(name, balancer);
                 let parts = vec![Arc::as_ptr(&transport) as usize];
                 if let Some(cached) = self.find_reusable(name, &settings, &parts) {
                     return Ok(cached);
@@ -196,6 +203,20 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
             ServiceDiagnostic { service: service.to_owned(), error: error.clone(), is_fatal: true };
         self.diagnostics.push(diagnostic);
         error
+    }
+
+    fn report_invalid_addresses(&mut self, name: &str, balancer: &TcpServersLoadBalancer) {
+        let servers = balancer.servers.iter().enumerate();
+        for (index, server) in servers.filter(|(_, server)| parse_address(server).is_none()) {
+            let message = format!(
+                "the address {:?} is not of the form host:port, and its server is left out",
+                server.address
+            );
+            let error = CompileError::new("invalid-server-url", message)
+                .at_field(format!("loadBalancer.servers[{index}].address"));
+            let service = name.to_owned();
+            self.diagnostics.push(ServiceDiagnostic { service, error, is_fatal: false });
+        }
     }
 
     fn find_reusable(
@@ -283,19 +304,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
         let expanded =
             expand_srv(&settings.servers).map_err(|error| self.record_error(name, error))?;
         for ExpandedServer { index, settings: server, priority } in expanded {
-            let without_port =
-                server.srv_name().filter(|it| *it == server.address).map(|it| (it, 0));
-            let Some((host, port)) = parse_host_port(&server.address).or(without_port) else {
-                let message = format!(
-                    "the address {:?} is not of the form host:port, and its server is left out",
-                    server.address
-                );
-                let error = CompileError::new("invalid-server-url", message)
-                    .at_field(format!("loadBalancer.servers[{index}].address"));
-                let service = name.to_owned();
-                self.diagnostics.push(ServiceDiagnostic { service, error, is_fatal: false });
-                continue;
-            };
+            let Some((host, port)) = parse_address(&server) else { continue };
             let srv_domain = settings.servers[index].srv_name().map(|_| host);
             let by_address = |it: &DiscoveredServer| {
                 (SocketAddr::new(it.ip, port).to_string(), it.ip.to_string())
