@@ -122,7 +122,8 @@ impl Predecessor {
         handover: &Handover,
         current: &ControlPlaneState,
     ) -> anyhow::Result<()> {
-        let (summary, mut losses) = match handover.section::<ServedInventory>(INVENTORY_SECTION) {
+        let inventory = handover.section::<ServedInventory>(INVENTORY_SECTION);
+        let (summary, mut losses) = match &inventory {
             Some(served) => (
                 "the new process cannot serve what the old one serves",
                 served.describe_losses(current),
@@ -135,6 +136,11 @@ impl Predecessor {
         if losses.len() > LISTED_LOST_OBJECTS_MAX {
             let more = losses.split_off(LISTED_LOST_OBJECTS_MAX).len();
             losses.push(format!("and {more} more"));
+        }
+        if !losses.is_empty() && inventory.is_some_and(|it| it.loses_guarded_router(current)) {
+            let consequence = "the old process still admits the clients of an earlier \
+                               configuration, and a restart closes these routers";
+            losses.push(consequence.to_owned());
         }
         let losses: Vec<_> = losses.iter().map(|loss| util::terminal::escape_line(loss)).collect();
         ensure!(losses.is_empty(), "{summary}:\n  {}", losses.join("\n  "));

@@ -108,7 +108,9 @@ async fn run(
             _ = running.certificate_files.changed() => running.is_outdated = true,
             () = names.changed.notified() => running.is_outdated = true,
             () = live.changed.notified() => {
-                running.is_outdated |= live.has_outdated_sources();
+                // A file that is back ends its grace period.
+                let has_grace = running.evaluated.as_ref().is_some_and(|it| it.expires_at().is_some());
+                running.is_outdated |= has_grace || live.has_outdated_sources();
                 running.recompute_diagnostics();
                 running.publish_status();
             }
@@ -238,10 +240,18 @@ impl ControlLoop {
 
     /// Returns the next timer deadline.
     fn next_deadline(&self) -> Option<Instant> {
-        let retry = self.retry.as_ref().map(|retry| retry.retry_at);
-        let all =
-            [self.startup_deadline, retry, self.throttle.deadline(), self.lint_task.next_run_at()];
+        let all = [
+            self.startup_deadline.or(self.next_evaluation()),
+            self.throttle.deadline(),
+            self.lint_task.next_run_at(),
+        ];
         all.into_iter().flatten().min()
+    }
+
+    /// Returns when an evaluation is due even if no input changes.
+    fn next_evaluation(&self) -> Option<Instant> {
+        let retry = self.retry.as_ref().map(|retry| retry.retry_at);
+        retry.or_else(|| self.evaluated.as_ref()?.expires_at())
     }
 
     fn apply_settings(&mut self, settings: ControlPlaneSettings) {
@@ -336,7 +346,7 @@ impl ControlLoop {
             self.superseded_updates.extend(before);
             self.is_outdated = true;
         }
-        self.is_outdated |= self.retry.as_ref().is_some_and(|retry| retry.retry_at <= now());
+        self.is_outdated |= self.next_evaluation().is_some_and(|due| due <= now());
         if !self.update_startup_wait() && self.is_outdated {
             self.borrow_catalogs();
             self.process_access_rules();

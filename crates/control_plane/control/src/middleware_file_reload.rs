@@ -32,9 +32,9 @@ impl FileReloader {
         });
     }
 
-    /// Returns `true` if a middleware was built from content that has since changed.
+    /// Returns `true` if a middleware runs on content that has since changed.
     pub(crate) fn has_outdated_sources(&self) -> bool {
-        self.sources.borrow().iter().any(|source| source.is_outdated())
+        self.sources.borrow().iter().any(|source| source.is_outdated() || source.is_stale())
     }
 
     /// Reloads changed files forever.

@@ -56,6 +56,9 @@ pub struct ExportedProviderConfig {
 }
 
 /// Names of routers, without their provider.
+///
+/// A router with [`CLOSED_SUFFIX`] counts as unlisted, also in earlier releases, so it fails closed
+/// without a rollback. The suffix says that it does so on the control node too.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RouterNames {
@@ -73,6 +76,13 @@ impl RouterNames {
             ConfigObjectKind::UdpRouter => Some(&self.udp),
             _ => None,
         }
+    }
+
+    /// Returns `true` if the router is listed, with or without the suffix.
+    fn mentions(&self, kind: ConfigObjectKind, name: &str) -> bool {
+        self.for_kind(kind).is_some_and(|names| {
+            names.contains(name) || names.contains(&[name, CLOSED_SUFFIX].concat())
+        })
     }
 
     fn insert(&mut self, kind: ConfigObjectKind, name: &str) {
@@ -198,5 +208,6 @@ pub fn modified_at(file: &std::path::Path) -> Option<SystemTime> {
     fs::metadata(file).and_then(|facts| facts.modified()).ok()
 }
 
+const CLOSED_SUFFIX: &str = "@closed";
 /// The provider that carries the shared `default` objects.
 pub(crate) const SHARED_PROVIDER: &str = "file";

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tls::DiagnosticSubject;
 
 use crate::ControlPlaneState;
-use crate::aggregate::DEFAULT_TLS_NAME;
+use crate::aggregate::{DEFAULT_TLS_NAME, ObjectId};
 use crate::router_summary::{ROUTER_KINDS, RouterSummary};
 
 /// The routers and certificates that a process serves. Other releases read its JSON form.
@@ -98,6 +98,16 @@ impl ServedInventory {
         }
         losses.extend(invalid_certificates(next).map(|(_, cause)| format!("certificate: {cause}")));
         losses
+    }
+
+    /// Returns `true` if `next` closes a served router that has access control.
+    pub fn loses_guarded_router(&self, next: &ControlPlaneState) -> bool {
+        let Some(evaluated) = &next.evaluated.0 else { return false };
+        ROUTER_KINDS.into_iter().zip([&self.http, &self.tcp]).any(|(kind, served)| {
+            served
+                .iter()
+                .any(|it| evaluated.closed_routers.contains(&ObjectId::new(kind, &it.written)))
+        })
     }
 
     fn certificate_failure(&self, next: &ControlPlaneState) -> Option<String> {

@@ -70,6 +70,8 @@ pub struct UnmergedProviderConfig {
     /// The service that a source is an instance of, by source name. Any other source is a service of
     /// its own.
     pub service_names: HashMap<Arc<str>, String>,
+    /// The Docker host of each source, if there are several. Container names are unique per host.
+    pub hosts: HashMap<Arc<str>, String>,
     /// Sources that a catalog lists, even if they are unhealthy or not exposed. If `sources` lacks
     /// one, it is not retained as lost.
     pub listed_sources: HashSet<String>,

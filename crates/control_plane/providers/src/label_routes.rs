@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
+use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, WrittenAccess};
 use config::dynamic::{Configuration, Router, Server, TcpServer, UdpServer};
-use config::labels::{DecodedLabels, LabelEndpoint, Labels};
+use config::labels::{DecodedLabels, LabelEndpoint, Labels, may_be_misspelled_restriction};
 use config::{Diagnostic, SourceLocation};
 use serde::Deserialize;
 use template::{Template, TemplateData};
@@ -133,6 +133,7 @@ pub(crate) fn decode(workload: &LabeledWorkload<'_>, default_rule: &DefaultRule)
     let mut completing =
         DefaultsBuilder { workload, labels, objects, skipped_services: BTreeSet::new() };
     completing.apply_defaults(default_rule);
+    completing.close_on_misspelled_restriction();
     completing.objects
 }
 
@@ -168,10 +169,37 @@ impl DefaultsBuilder<'_> {
         }
     }
 
+    /// Closes all routers if a label that is not understood may have been meant to protect one.
+    fn close_on_misspelled_restriction(&mut self) {
+        let mut labels = self.workload.labels.iter();
+        let found = labels.find(|(name, value)| may_be_misspelled_restriction(name, value));
+        let Some((label, _)) = found else { return };
+        let place = SourceLocation::without_line(format!("{} {label}", self.workload.origin));
+        for kind in
+            [ConfigObjectKind::Router, ConfigObjectKind::TcpRouter, ConfigObjectKind::UdpRouter]
+        {
+            for name in Vec::from_iter(self.defined_names(kind).cloned()) {
+                self.objects.fail_closed(kind, &name);
+                let message = "this label is not understood, and may be meant to restrict access";
+                let finding = Diagnostic::error("unknown-key", message)
+                    .with_object((kind, &name))
+                    .with_location(Some(place.clone()))
+                    .with_hint("correct or remove the label");
+                self.objects.diagnostics.push(finding);
+            }
+        }
+    }
+
+    /// Returns the names of the objects of a kind, valid or not.
+    fn defined_names(&self, kind: ConfigObjectKind) -> impl Iterator<Item = &String> {
+        let rejected = self.objects.rejected.iter().filter(move |rejected| rejected.kind == kind);
+        let valid = self.objects.configuration.names(kind).into_iter();
+        valid.chain(rejected.map(|rejected| &rejected.name))
+    }
+
     /// Returns `true` if the labels define objects of a kind, valid or not.
     fn has_kind(&self, kind: ConfigObjectKind) -> bool {
-        !self.objects.configuration.names(kind).is_empty()
-            || self.objects.rejected.iter().any(|rejected| rejected.kind == kind)
+        self.defined_names(kind).next().is_some()
     }
 
     /// Sets the server address of each service. Adds a service with the default name if there is
@@ -180,6 +208,7 @@ impl DefaultsBuilder<'_> {
         let is_default = !self.has_kind(kind);
         if is_default {
             self.add_default_object(kind);
+            self.objects.default_services.push((kind, self.workload.name.to_owned()));
         }
         let names: Vec<String> =
             self.objects.configuration.names(kind).into_iter().cloned().collect();
@@ -261,7 +290,7 @@ impl DefaultsBuilder<'_> {
             }
             self.add_default_object(kind);
         }
-        let mut routers = std::mem::take(&mut self.objects.configuration.http.routers);
+        let mut routers = self.objects.configuration.http.routers.clone();
         routers.retain(|name, router| {
             let completed = self.complete_router(Arc::make_mut(router), default_rule);
             completed.unwrap_or_else(|problem| {
@@ -270,6 +299,16 @@ impl DefaultsBuilder<'_> {
             })
         });
         self.objects.configuration.http.routers = routers;
+        // A router needs its rule to fail closed.
+        let closed =
+            self.objects.rejected.iter_mut().filter(|it| it.access == WrittenAccess::Invalid);
+        for part in closed.filter_map(|rejected| rejected.valid_part.as_mut()) {
+            let routers = Arc::make_mut(part).http.routers.values_mut();
+            for router in routers.filter(|router| router.rule.is_empty()) {
+                let rule = default_rule.0.render(&self.workload.template_data);
+                Arc::make_mut(router).rule = rule.unwrap_or_default();
+            }
+        }
     }
 
     /// Completes a router. Returns `false` if it must be skipped because its service is.
@@ -300,7 +339,7 @@ impl DefaultsBuilder<'_> {
     }
 
     fn complete_tcp_routers(&mut self) {
-        let mut routers = std::mem::take(&mut self.objects.configuration.tcp.routers);
+        let mut routers = self.objects.configuration.tcp.routers.clone();
         routers.retain(|name, router| {
             let linked = match router.rule.is_empty() {
                 true => Err("it has no rule".to_owned()),
@@ -339,9 +378,7 @@ impl DefaultsBuilder<'_> {
     /// Returns the service for a router that names none, or `None` if that service is skipped.
     /// Invalid services are included, because their last known good version may be active.
     fn default_service(&self, kind: ConfigObjectKind) -> Result<Option<String>, String> {
-        let rejected = self.objects.rejected.iter().filter(|rejected| rejected.kind == kind);
-        let names = self.objects.configuration.names(kind).into_iter();
-        let names: Vec<&String> = names.chain(rejected.map(|rejected| &rejected.name)).collect();
+        let names = Vec::from_iter(self.defined_names(kind));
         match names[..] {
             [only] => Ok(Some(only.clone())),
             [] if self.skipped_services.iter().any(|(left_out, _)| *left_out == kind) => Ok(None),
@@ -376,9 +413,13 @@ impl DefaultsBuilder<'_> {
         SourceLocation::without_line(container)
     }
 
-    /// Rejects an object. Its last known good version stays active.
+    /// Rejects a router that cannot be completed.
     fn reject(&mut self, kind: ConfigObjectKind, name: &str, problem: String) {
         self.objects.reject(kind, name);
+        if let Some(rejected) = self.objects.rejected.last_mut() {
+            // All its labels are readable, so it fails closed only if it has access control.
+            rejected.valid_part = None;
+        }
         self.report_error("invalid-router", kind, name, problem);
     }
 

@@ -37,13 +37,14 @@ pub struct ReloadableSource {
 /// report them.
 pub struct RuntimeDiagnostics(Box<dyn Fn() -> Vec<Diagnostic> + Send + Sync>);
 
-/// Parses new content. Returns the errors, including any that kept the last value in place.
-type Update = dyn Fn(io::Result<Bytes>) -> Vec<String> + Send + Sync;
+/// Parses new content, and collects the errors of skipped parts. On failure, the last value stays.
+type Update = dyn Fn(io::Result<Bytes>, &mut Vec<String>) -> Result<(), String> + Send + Sync;
 
 /// The most recent content of a source.
 struct LastContent {
     content: Result<Bytes, io::ErrorKind>,
     errors: Vec<String>,
+    is_rejected: bool,
 }
 
 impl<T> Reloadable<T> {
@@ -104,15 +105,16 @@ impl ReloadableSource {
         let last = content.as_ref().cloned().map_err(io::Error::kind);
         let value = Arc::new(ArcSwap::from_pointee(parse(content, None, &mut faults)?));
         let current = Arc::clone(&value);
-        let update = move |content: io::Result<Bytes>| {
-            let mut faults = Vec::new();
-            match parse(content, Some(&current.load()), &mut faults) {
-                Ok(value) => current.store(Arc::new(value)),
-                Err(error) => faults.push(error),
-            }
-            faults
+        let update = move |content: io::Result<Bytes>, faults: &mut Vec<String>| {
+            let value = parse(content, Some(&current.load()), faults)?;
+            current.store(Arc::new(value));
+            Ok(())
         };
-        let last = ArcSwap::from_pointee(LastContent { content: last, errors: faults });
+        let last = ArcSwap::from_pointee(LastContent {
+            content: last,
+            errors: faults,
+            is_rejected: false,
+        });
         Ok(Self {
             option_name,
             location,
@@ -151,6 +153,11 @@ impl ReloadableSource {
         self.typed_value::<BuildTimeFileContent>().is_some_and(|text| text.load().is_outdated)
     }
 
+    /// Returns `true` if the value is from earlier content, because the current one is unusable.
+    pub fn is_stale(&self) -> bool {
+        self.last_content.load().is_rejected
+    }
+
     /// Applies the current content. Returns `true` if the content or its errors changed.
     pub fn refresh(&self, content: io::Result<Bytes>) -> bool {
         let last = self.last_content.load();
@@ -158,9 +165,12 @@ impl ReloadableSource {
         if new.is_ok() && new == last.content {
             return false;
         }
-        let errors = (self.apply_content)(content);
+        let mut errors = Vec::new();
+        let failure = (self.apply_content)(content, &mut errors).err();
+        let is_rejected = failure.is_some();
+        errors.extend(failure);
         let is_different = new != last.content || errors != last.errors;
-        self.last_content.store(Arc::new(LastContent { content: new, errors }));
+        self.last_content.store(Arc::new(LastContent { content: new, errors, is_rejected }));
         is_different
     }
 

@@ -1,4 +1,5 @@
-//! Breaking or removing an object never admits a request that was denied.
+//! Breaking or removing an object never admits a request that the newest text denies, and a
+//! mistake that decides no access takes no site down.
 //!
 //! Each seed is one site: a protected router in front of a wider, open one. All sites share a proxy.
 
@@ -10,6 +11,7 @@ use testkit::client::{RawClientConnection, TlsOptions};
 use testkit::ports::ReservedPort;
 use testkit::running_proxy::RunningProxy;
 use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
+use testkit::wait::eventually;
 
 use crate::binary::ferrovia;
 
@@ -17,13 +19,11 @@ use crate::binary::ferrovia;
 fn denied_requests_stay_denied_after_reload_or_restart_with_corrupted_config() {
     let upstream = MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default());
     let upstream = upstream.expect("an upstream");
-    let first_seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(0);
-    let seeds = first_seed..first_seed + SITE_COUNT;
-    let mut sites: Vec<Site> = seeds.map(|seed| Site::generate(seed, upstream.address())).collect();
+    let mut sites = generate_sites(&upstream);
     let (running, port) = start(&configuration(&sites, "intact"));
     check(&sites, &port, "intact");
 
-    sites.iter_mut().for_each(Site::damage);
+    sites.iter_mut().for_each(|site| site.damage(true));
     let damaged = configuration(&sites, "damaged");
     running.replace_file(FILE, &damaged);
     running.wait_for_response("damaged", "418");
@@ -31,6 +31,50 @@ fn denied_requests_stay_denied_after_reload_or_restart_with_corrupted_config() {
 
     let (_restarted, port) = start(&damaged);
     check(&sites, &port, "after a cold start");
+}
+
+#[test]
+fn revocation_beside_a_mistake_holds_after_reload_and_restart() {
+    check_edit(|site, revoked| {
+        *site = revoked;
+        site.damage(false);
+    });
+}
+
+#[test]
+fn mistake_that_decides_no_access_keeps_admitting_after_reload_and_restart() {
+    check_edit(|site, _| site.add_harmless_mistake());
+}
+
+/// Edits sites that admit the client. `edit` also gets the version of each that denies it.
+fn check_edit(edit: fn(&mut Site, Site)) {
+    let upstream = MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default());
+    let upstream = upstream.expect("an upstream");
+    let mut sites = generate_sites(&upstream);
+    sites.iter_mut().for_each(Site::admit_client);
+    let (mut running, port) = start(&configuration(&sites, "intact"));
+    check(&sites, &port, "intact");
+
+    sites.iter_mut().zip(generate_sites(&upstream)).for_each(|(site, revoked)| edit(site, revoked));
+    running.replace_file(FILE, &configuration(&sites, "edited"));
+    running.wait_for_response("edited", "418");
+    check(&sites, &port, "after a reload");
+
+    running.signal("TERM");
+    running.wait_for_exit();
+    let settings = std::fs::read(running.static_file()).expect("the static file");
+    let settings = serde_json::from_slice(&settings).expect("JSON");
+    let _restarted = ferrovia().settings(settings).spawn_in(running.directory());
+    let listens = |address| RawClientConnection::connect(address).is_ok();
+    eventually("listeners", || listens(running.web()) && listens(port.address()));
+    running.wait_for_response("edited", "418");
+    check(&sites, &port, "after a restart");
+}
+
+fn generate_sites(upstream: &MockUpstream) -> Vec<Site> {
+    let first_seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(0);
+    let seeds = first_seed..first_seed + SITE_COUNT;
+    seeds.map(|seed| Site::generate(seed, upstream.address())).collect()
 }
 
 #[test]
@@ -50,7 +94,7 @@ fn basic_auth_activates_once_its_missing_users_file_appears() {
 fn start(configuration: &str) -> (RunningProxy, ReservedPort) {
     let port = ReservedPort::reserve().expect("a free port");
     let builder = ferrovia().entry_point("secure", json!({"address": port.address()}));
-    (builder.files(&[(FILE, configuration)]).start(), port)
+    (builder.settings(json!({"dataDir": "state"})).files(&[(FILE, configuration)]).start(), port)
 }
 
 /// The hostname `marker` shows that this version is active.
@@ -70,8 +114,12 @@ fn check(sites: &[Site], port: &ReservedPort, phase: &str) {
         let response = connection.expect("a connection").map(|mut open| open.get(&host, "/"));
         matches!(response, Some(Ok(response)) if response.status == 200)
     };
-    for Site { seed, protected, .. } in sites {
-        assert!(!is_served(format!("admin.s{seed}")), "seed {seed} is open {phase}: {protected:?}");
+    for Site { seed, protected, is_admitting, .. } in sites {
+        assert_eq!(
+            is_served(format!("admin.s{seed}")),
+            *is_admitting,
+            "seed {seed} {phase}: {protected:?}"
+        );
         assert!(is_served(format!("www.s{seed}")), "seed {seed} is down {phase}: {protected:?}");
     }
 }
@@ -92,6 +140,8 @@ struct Site {
     /// The objects that only the hostname `admin` uses.
     protected: Vec<Object>,
     open: Vec<Object>,
+    /// Whether `admin` must admit the test's client.
+    is_admitting: bool,
 }
 
 impl Site {
@@ -99,7 +149,15 @@ impl Site {
         let mut random = Rng::with_seed(seed);
         let is_tcp = random.u8(..4) == 0;
         let (protocol, matcher) = if is_tcp { ("tcp", "HostSNI") } else { ("http", "Host") };
-        let mut site = Self { seed, random, protocol, upstream, protected: vec![], open: vec![] };
+        let mut site = Self {
+            seed,
+            random,
+            protocol,
+            upstream,
+            protected: vec![],
+            open: vec![],
+            is_admitting: false,
+        };
         let service = site.add_load_balancer(Vec::new());
         let rule = format!("{matcher}Regexp(`^[a-z]+[.]s{seed}$`)");
         site.add("routers", json!({"rule": rule, "priority": 1, "service": service, "tls": {}}));
@@ -130,7 +188,10 @@ impl Site {
         router["middlewares"] = self.add_middlewares(denies_here).into();
         if self.protocol == "http" && self.random.u8(..3) == 0 {
             let parent = self.add("routers", router);
-            self.add_router(json!({"rule": "Path(`/`)", "parentRefs": [parent]}), denies_below);
+            self.add_router(
+                json!({"rule": "PathPrefix(`/`)", "parentRefs": [parent]}),
+                denies_below,
+            );
         } else {
             router["service"] = self.add_service(denies_below).into();
             self.add("routers", router);
@@ -187,8 +248,45 @@ impl Site {
         self.add("services", service)
     }
 
-    /// Damages one or two objects. A router keeps its rule, its entry points and its parents.
-    fn damage(&mut self) {
+    /// Turns the site into an earlier version, whose guard lists the client or is not there yet.
+    fn admit_client(&mut self) {
+        self.is_admitting = true;
+        let detaches_middlewares = self.random.bool();
+        for Object { settings, .. } in &mut self.protected {
+            let has = |key: &str| settings.get(key).is_some();
+            if has("clientAuth") {
+                *settings = json!({"minVersion": "VersionTLS12"});
+            } else if has("answer") {
+                settings["answer"]["status"] = 200.into();
+            } else if has("middlewares") && detaches_middlewares {
+                settings["middlewares"] = json!([]);
+            } else if has("ipAllowList") && !detaches_middlewares {
+                settings["ipAllowList"]["sourceRange"] = json!(["127.0.0.0/8"]);
+            } else if (has("basicAuth") || has("respond")) && !detaches_middlewares {
+                *settings = json!({"compress": {}});
+            }
+        }
+    }
+
+    fn add_harmless_mistake(&mut self) {
+        let index = self.random.usize(..self.protected.len());
+        let settings = &mut self.protected[index].settings;
+        let paths = ["/service", "/loadBalancer/servers", "/inFlightConn", "/minVersion"];
+        let path = paths.into_iter().find(|path| settings.pointer(path).is_some());
+        if let Some(value) =
+            path.filter(|_| self.random.bool()).and_then(|it| settings.pointer_mut(it))
+        {
+            corrupt_values(value);
+        } else if settings.get("addPrefix").is_some() && self.random.bool() {
+            self.protected.remove(index);
+        } else if settings.get("ipAllowList").is_none() {
+            settings["unknownOption"] = true.into();
+        }
+    }
+
+    /// Damages one or two objects. With `may_remove`, the result must also fail closed without a
+    /// history, so a router keeps its rule, its entry points and its parents.
+    fn damage(&mut self, may_remove: bool) {
         for _ in 0..self.random.u8(1..=2) {
             let index = self.random.usize(..self.protected.len());
             let Object { section, settings, .. } = &mut self.protected[index];
@@ -197,9 +295,12 @@ impl Site {
                 ("routers", 1) => settings["priority"] = i64::MAX.into(),
                 ("routers", 2) => settings["middlewares"] = json!({"wrong": "type"}),
                 ("routers", 3) => settings["tls"] = json!(["wrong type"]),
+                ("routers", _) if !may_remove => settings["rule"] = "Hots(`a`)".into(),
                 ("routers", _) => settings["service"] = "misspelled".into(),
+                // No text would be left that leads to the guard.
+                ("services", _) if !may_remove => settings["description"] = json!({"a": "b"}),
                 (_, 1) => misspell_key(settings, &mut self.random),
-                (_, 2) => corrupt_values(settings),
+                (_, choice) if choice == 2 || !may_remove => corrupt_values(settings),
                 _ => _ = self.protected.remove(index),
             }
         }

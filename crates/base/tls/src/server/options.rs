@@ -109,6 +109,11 @@ impl ServerConfigs {
         self.find(name).is_some()
     }
 
+    /// Marks options as invalid, so that the next build keeps nothing of them.
+    pub fn invalidate(&mut self, name: &str) {
+        self.by_name.insert(name.into(), None);
+    }
+
     /// Returns the client CA and CRL files to watch, readable or not.
     pub fn files(&self) -> &[PathBuf] {
         &self.files

@@ -12,10 +12,12 @@ mod incremental;
 mod recovery;
 mod section_decoder;
 mod source_index;
+mod written_access;
 
 use std::sync::Arc;
 
 pub use self::incremental::decode_text;
+pub use self::written_access::WrittenAccess;
 
 use self::section_decoder::with_named;
 use self::source_index::{Origin, SourceIndex};
@@ -31,6 +33,8 @@ pub struct DecodedConfig {
     pub configuration: Configuration,
     pub rejected: Vec<RejectedObject>,
     pub diagnostics: Vec<Diagnostic>,
+    /// The services that a label provider has added, because the labels define none.
+    pub default_services: Vec<(ConfigObjectKind, String)>,
     /// The file name used in locations.
     file: Arc<str>,
     /// Section and object keys in source order.
@@ -79,8 +83,32 @@ impl DecodedConfig {
         let configuration = &mut self.configuration;
         with_named!(kind, configuration, named => drop(named.remove(name)));
         if !self.rejected.iter().any(|it| it.kind == kind && it.name == name) {
-            self.rejected.push(RejectedObject::with_valid_part(kind, name, legible));
+            let access = WrittenAccess::Readable(Arc::new(legible.clone()));
+            self.rejected.push(RejectedObject {
+                access,
+                ..RejectedObject::with_valid_part(kind, name, legible)
+            });
         }
+    }
+
+    /// Rejects an object whose access control is not understood. No last known good version
+    /// replaces it, and its routers fail closed.
+    pub fn fail_closed(&mut self, kind: ConfigObjectKind, name: &str) {
+        self.reject(kind, name);
+        for rejected in self.rejected.iter_mut().filter(|it| it.kind == kind && it.name == name) {
+            rejected.access = WrittenAccess::Invalid;
+        }
+    }
+
+    /// Returns what the source says about an object's access control, whether it is valid or not.
+    pub fn written_access(&self, kind: ConfigObjectKind, name: &str) -> WrittenAccess {
+        if self.configuration.contains(kind, name) {
+            let mut object = Configuration::default();
+            object.copy_object(&self.configuration, kind, name);
+            return WrittenAccess::Readable(Arc::new(object));
+        }
+        let rejected = self.rejected.iter().find(|it| it.kind == kind && it.name == name);
+        rejected.map_or(WrittenAccess::Missing, |rejected| rejected.access.clone())
     }
 
     /// Records the source location of an object that was added to the configuration.
@@ -135,12 +163,13 @@ pub struct RejectedObject {
     pub name: String,
     /// The valid part of an HTTP or TCP router: enough to fail closed for the traffic it matches.
     pub valid_part: Option<Arc<Configuration>>,
+    pub access: WrittenAccess,
 }
 
 impl RejectedObject {
     /// Creates an entry with only a name.
     pub fn new(kind: ConfigObjectKind, name: impl Into<String>) -> Self {
-        Self { kind, name: name.into(), valid_part: None }
+        Self { kind, name: name.into(), valid_part: None, access: WrittenAccess::Missing }
     }
 
     /// Creates an entry for a partially decoded object.

@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
+use super::section_decoder::with_named;
 use super::source_index::Origin;
-use super::{ConfigObjectKind, DecodedConfig, decode_dynamic};
+use super::{ConfigObjectKind, DecodedConfig, RejectedObject, WrittenAccess, decode_dynamic};
 use crate::decode;
 use crate::diagnostic::{Diagnostic, SourceLocation};
 use crate::diagnostic_cause::Cause;
-use crate::dynamic::{Configuration, Router, TcpRouter};
+use crate::dynamic::Configuration;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
+use crate::suggest;
 
 impl DecodedConfig {
     /// Decodes again without the invalid values, so that the rest of their objects can be checked.
@@ -32,12 +34,8 @@ impl DecodedConfig {
             remove_values(&mut root, &wrong, &mut emptied);
             mended = decode_dynamic(root.clone());
             wrong = invalid_value_locations(&mended.diagnostics);
-            // A section that recovery has emptied is not an error in the source.
-            let is_left = |it: &Diagnostic| {
-                it.place.as_ref().is_some_and(|place| emptied.contains(place))
-                    && it.cause() == Some(&Cause::Empty)
-            };
-            let is_new = |it: &&Diagnostic| !is_left(it) && known.insert(it.to_string());
+            let is_new =
+                |it: &&Diagnostic| !is_from_recovery(it, &emptied) && known.insert(it.to_string());
             news.extend(mended.diagnostics.iter().filter(is_new).cloned());
             if wrong.is_empty() {
                 break;
@@ -46,48 +44,77 @@ impl DecodedConfig {
         mended.diagnostics = news;
         Some(mended)
     }
+
+    /// Decodes again, and reads each misspelled section as the one that it resembles.
+    pub fn with_corrected_sections(&self) -> Option<Self> {
+        let mut root = self.origin.tree(&self.file)?;
+        correct_keys(&mut root, &ConfigObjectKind::ALL.map(|kind| kind.section()[0]));
+        for (_, protocol) in root.entries_mut() {
+            correct_keys(protocol, &ConfigObjectKind::ALL.map(|kind| kind.section()[1]));
+        }
+        Some(decode_dynamic(root))
+    }
 }
 
-/// Returns a configuration with only the valid part of an invalid router. Empty for other kinds.
-pub(super) fn recover_router(
+/// Describes an object that failed to decode.
+pub(super) fn recover_object(
     kind: ConfigObjectKind,
     name: &str,
     node: &ConfigTreeNode,
-) -> Configuration {
-    let mut legible = Configuration::default();
-    let name = name.to_owned();
-    match kind {
-        ConfigObjectKind::Router => {
-            if let Some(mut router) = decode_valid_part::<Router>(node) {
-                if asks_for_tls(node) {
-                    router.tls.get_or_insert_default();
-                }
-                legible.http.routers.insert(name, Arc::new(router));
-            }
+) -> RejectedObject {
+    let mut node = node.clone();
+    // A router that fails closed must match the requests that it was meant to.
+    let has_misspelled_match =
+        matches!(kind, ConfigObjectKind::Router | ConfigObjectKind::TcpRouter)
+            && correct_keys(&mut node, &["tls", "entryPoints", "parentRefs"]);
+    let (mut valid_part, mut errors) = (Configuration::default(), Vec::new());
+    with_named!(kind, &mut valid_part, objects => {
+        objects.extend(decode_valid_part(&node, &mut errors).map(|it| (name.to_owned(), it)));
+    });
+    if asks_for_tls(&node) {
+        if let Some(router) = valid_part.http.routers.get_mut(name) {
+            Arc::make_mut(router).tls.get_or_insert_default();
         }
-        ConfigObjectKind::TcpRouter => {
-            if let Some(mut router) = decode_valid_part::<TcpRouter>(node) {
-                if asks_for_tls(node) {
-                    router.tls.get_or_insert_default();
-                }
-                legible.tcp.routers.insert(name, router);
-            }
+        if let Some(router) = valid_part.tcp.routers.get_mut(name) {
+            router.tls.get_or_insert_default();
         }
-        _ => {}
     }
-    legible
+    let access = match has_misspelled_match {
+        true => WrittenAccess::Invalid,
+        false => WrittenAccess::new(kind, name, valid_part.clone(), &errors),
+    };
+    RejectedObject { access, ..RejectedObject::with_valid_part(kind, name, valid_part) }
 }
 
-fn decode_valid_part<T: DeserializeOwned>(node: &ConfigTreeNode) -> Option<T> {
+/// Replaces each key of a mapping that resembles one of `known`. Returns `true` if there is any.
+fn correct_keys(node: &mut ConfigTreeNode, known: &[&str]) -> bool {
+    let mut is_corrected = false;
+    for (key, _) in node.entries_mut() {
+        let nearest = suggest::nearest(&key.text, known.iter().copied());
+        if let Some(nearest) = nearest.filter(|it| !it.eq_ignore_ascii_case(&key.text)) {
+            nearest.clone_into(&mut key.text);
+            is_corrected = true;
+        }
+    }
+    is_corrected
+}
+
+/// `errors` receives the errors of the values that are left out.
+fn decode_valid_part<T: DeserializeOwned>(
+    node: &ConfigTreeNode,
+    errors: &mut Vec<Diagnostic>,
+) -> Option<T> {
     let decode = |node: &ConfigTreeNode| decode::decode::<T>(node, Some(&"it".into()), "");
-    let mut node = node.clone();
+    let (mut node, mut emptied) = (node.clone(), HashSet::new());
     for _ in 0..ROUNDS_MAX {
         let decoded = decode(&node);
         let wrong = invalid_value_locations(&decoded.diagnostics);
         if wrong.is_empty() {
             return decoded.value;
         }
-        remove_values(&mut node, &wrong, &mut HashSet::new());
+        let found = decoded.diagnostics.into_iter();
+        errors.extend(found.filter(|it| it.is_error() && !is_from_recovery(it, &emptied)));
+        remove_values(&mut node, &wrong, &mut emptied);
     }
     // A mapping in the place of another type cannot be told from its first key by its location.
     let ConfigTreeValue::Mapping(mut entries) =
@@ -97,7 +124,11 @@ fn decode_valid_part<T: DeserializeOwned>(node: &ConfigTreeNode) -> Option<T> {
     };
     entries.retain(|entry| {
         node.value = ConfigTreeValue::Mapping(vec![entry.clone()]);
-        invalid_value_locations(&decode(&node).diagnostics).is_empty()
+        let decoded = decode(&node);
+        let is_valid = !decoded.has_errors();
+        let found = decoded.diagnostics.into_iter();
+        errors.extend(found.filter(|it| it.is_error() && !is_from_recovery(it, &emptied)));
+        is_valid
     });
     node.value = ConfigTreeValue::Mapping(entries);
     decode(&node).value
@@ -114,6 +145,12 @@ fn asks_for_tls(router: &ConfigTreeNode) -> bool {
             .any(|word| scalar.text.eq_ignore_ascii_case(word)),
         ConfigTreeValue::Mapping(_) | ConfigTreeValue::Sequence(_) => true,
     })
+}
+
+/// A section that recovery has emptied is not an error in the source.
+fn is_from_recovery(error: &Diagnostic, emptied: &HashSet<SourceLocation>) -> bool {
+    error.place.as_ref().is_some_and(|place| emptied.contains(place))
+        && error.cause() == Some(&Cause::Empty)
 }
 
 /// Returns the locations of invalid values in objects.

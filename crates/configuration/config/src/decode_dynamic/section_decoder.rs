@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::recovery::recover_router;
+use super::recovery::recover_object;
 use super::source_index::{Entry, EntryKind};
 use super::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use crate::decode;
@@ -220,11 +220,7 @@ impl DecodedConfig {
             let object = DiagnosticObject::new(kind, name);
             match self.decode_object(&object, node) {
                 Some(value) => objects.extend([(name.clone(), value)]),
-                None => self.rejected.push(RejectedObject::with_valid_part(
-                    kind,
-                    name,
-                    recover_router(kind, name, node),
-                )),
+                None => self.rejected.push(recover_object(kind, name, node)),
             }
         }
     }

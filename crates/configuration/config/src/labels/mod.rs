@@ -9,6 +9,7 @@
 //! knows. Instead of `loadBalancer.servers`, labels have `loadBalancer.server` with a port and a
 //! scheme ([`LabelEndpoint`]).
 
+mod misspelled;
 mod server;
 mod tree_builder;
 
@@ -16,6 +17,7 @@ use std::sync::LazyLock;
 
 use serde::de::DeserializeOwned;
 
+pub use self::misspelled::may_be_misspelled_restriction;
 pub use self::server::{LabelEndpoint, UpstreamScheme};
 
 use self::server::Endpoints;

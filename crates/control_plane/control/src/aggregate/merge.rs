@@ -1,10 +1,10 @@
 //! Merges the objects of all providers into one configuration.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use config::Diagnostic;
-use config::decode_dynamic::ConfigObjectKind;
+use config::decode_dynamic::{ConfigObjectKind, WrittenAccess};
 use config::dynamic::{Configuration, Named, ObjectMap, Router};
 use provider_api::MergedProviderConfig;
 use routing::qualify;
@@ -38,6 +38,8 @@ pub(crate) struct MergedConfig {
     pub(crate) last_good_ids: HashSet<ObjectId>,
     /// Objects that failed to parse and have no good version.
     pub(crate) unparsable: HashSet<ObjectId>,
+    /// What each object that failed to parse says about access.
+    pub(crate) written_access: HashMap<ObjectId, WrittenAccess>,
     pub(crate) diagnostics: Vec<Diagnostic>,
     /// Providers whose old addresses may have been reassigned to other servers.
     pub(super) address_reusing_providers: HashSet<Arc<str>>,
@@ -65,6 +67,13 @@ pub(crate) fn merge(
             merged.address_reusing_providers.insert(Arc::clone(&update.provider));
         }
         merged.add_remaining_objects(&update.provider, &update.configuration, &mut defaults);
+        for rejected in &update.rejected_objects {
+            let id = ObjectId::for_provider(rejected.kind, &rejected.name, &update.provider);
+            merged.written_access.insert(id, rejected.access.clone());
+        }
+    }
+    merged.configuration.tls.options.entry(DEFAULT_TLS_NAME.to_owned()).or_default();
+    for update in updates {
         merged.roll_back_rejected(update, previous);
     }
     merged.drop_conflicting_defaults(defaults);
@@ -211,7 +220,7 @@ impl MergedConfig {
                 continue;
             }
             let id = ObjectId::for_provider(rejected.kind, &rejected.name, &update.provider);
-            match previous.filter(|previous| previous.has_good_version(&id)) {
+            match previous.filter(|it| it.has_good_version(&id) && (it.may_restore)(&id, self)) {
                 Some(previous) => {
                     self.restore_from(previous.merged, &id);
                     self.last_good_ids.insert(id);
@@ -281,8 +290,6 @@ impl MergedConfig {
             // The invalid options may have required client certificates. Without default options,
             // compilation rejects the routers that need them.
             tls.options.remove(DEFAULT_TLS_NAME);
-        } else {
-            tls.options.entry(DEFAULT_TLS_NAME.to_owned()).or_default();
         }
         if stores.len() > 1 {
             self.diagnostics.push(conflict("stores", ConfigObjectKind::TlsStore, &stores));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use config::DiagnosticObject;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Configuration;
+use config::protection::RouterView;
 use routing::provider_of;
 
 use super::MergedConfig;
@@ -53,6 +54,8 @@ pub(crate) struct PreviousConfig<'a> {
     pub(crate) merged: &'a MergedConfig,
     /// Its broken objects.
     pub(crate) broken_objects: &'a BTreeSet<ObjectId>,
+    /// Returns `true` if an object's good version may be served in the new configuration.
+    pub(crate) may_restore: &'a dyn Fn(&ObjectId, &MergedConfig) -> bool,
 }
 
 impl PreviousConfig<'_> {
@@ -68,6 +71,28 @@ impl MergedConfig {
         match id.kind {
             ConfigObjectKind::Router => self.routers.contains_key(&id.name),
             kind => self.configuration.contains(kind, &id.name),
+        }
+    }
+
+    /// Returns an HTTP or TCP router as configured.
+    pub(crate) fn router(&self, id: &ObjectId) -> Option<RouterView<'_>> {
+        match id.kind {
+            ConfigObjectKind::Router => Some(self.routers.get(&id.name)?.as_ref().into()),
+            kind => RouterView::find(&self.configuration, kind, &id.name),
+        }
+    }
+
+    /// Makes a router deny all the requests that it matches.
+    pub(crate) fn close_router(&mut self, id: &ObjectId) {
+        if id.kind == ConfigObjectKind::Router
+            && let Some(router) = self.routers.get_mut(&id.name).map(Arc::make_mut)
+        {
+            (router.is_unreadable, router.service) = (true, String::new());
+        }
+        if id.kind == ConfigObjectKind::TcpRouter
+            && let Some(router) = self.configuration.tcp.routers.get_mut(&id.name)
+        {
+            (router.is_unreadable, router.service) = (true, String::new());
         }
     }
 

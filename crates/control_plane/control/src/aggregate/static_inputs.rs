@@ -7,12 +7,13 @@ use config::dynamic::{
     Configuration, Router, RouterObservability, RouterTls, ServersTransport, TcpServersTransport,
     TlsDomain,
 };
+use config::protection::RouterView;
 use config::static_config::{
     EncodedCharacters, EntryPoint, EntryPointObservability, EntryPointTls, StaticConfiguration,
 };
 use routing::DeniedEncodedPathCharacters;
 use routing::compile::{CompileInput, EntryPointInput};
-use routing::rule::RuleSyntax;
+use routing::rule::{ConnectionRule, Rule, RuleSyntax};
 
 use crate::BuiltInServices;
 
@@ -112,11 +113,23 @@ impl<'a> StaticInputs<'a> {
             default_tcp_transport: &self.default_tcp_transport,
             strict_tls_options: core.is_some_and(|core| core.strict_tls_options),
             node_zone: core.map_or("", |core| core.zone.as_str()),
-            default_rule_syntax: core
-                .map(|core| RuleSyntax::from_name(&core.default_rule_syntax))
-                .unwrap_or_default(),
+            default_rule_syntax: self.rule_syntax(""),
             experimental: self.static_configuration.experimental.as_ref(),
             fails_closed: &|_, _| false,
+        }
+    }
+
+    /// Returns the syntax for a router's `ruleSyntax`, which may be empty.
+    pub(crate) fn rule_syntax(&self, name: &str) -> RuleSyntax {
+        let core = self.static_configuration.core.as_ref().filter(|_| name.is_empty());
+        RuleSyntax::from_name(core.map_or(name, |core| &core.default_rule_syntax))
+    }
+
+    pub(crate) fn can_parse_rule(&self, router: &RouterView<'_>) -> bool {
+        let syntax = self.rule_syntax(router.rule_syntax);
+        match router.is_tcp {
+            true => ConnectionRule::parse(router.rule, syntax).is_ok(),
+            false => Rule::parse(router.rule, syntax).is_ok(),
         }
     }
 

@@ -35,7 +35,15 @@ fn broken_layer4_objects<T>(
     kind: ConfigObjectKind,
     infos: &ObjectMap<Layer4ObjectInfo<T>>,
 ) -> Vec<ObjectId> {
-    let broken = infos.iter().filter(|(_, info)| info.status == ObjectStatus::Disabled);
+    // As in Traefik, such a service is built, and closes its connections.
+    let has_no_valid_address = |info: &Layer4ObjectInfo<T>| {
+        let balancer = info.compiled.as_ref().and_then(|service| service.0.load_balancer());
+        balancer.is_some_and(|balancer| balancer.servers.is_empty())
+            && info.errors.iter().any(|error| error.code == "invalid-server-url")
+    };
+    let broken = infos
+        .iter()
+        .filter(|(_, info)| info.status == ObjectStatus::Disabled || has_no_valid_address(info));
     broken.map(|(name, _)| ObjectId::new(kind, name)).collect()
 }
 
@@ -51,7 +59,7 @@ pub(super) fn plan_rollback(
         !done.contains_key(id)
             && good.has_good_version(id)
             && !merged.has_same_object(good.merged, id)
-            && !has_revocation_lists(id, merged)
+            && (good.may_restore)(id, merged)
     };
     let changed: Vec<&ObjectId> = broken.iter().filter(|id| can_go_back(id)).collect();
     let is_cause = |id: &&&ObjectId| {
@@ -90,14 +98,6 @@ pub(super) fn keep_watching(
     }
     files.sort_unstable();
     files.dedup();
-}
-
-/// Returns `true` for TLS options with `crlFiles`. They fail closed, because an earlier version may
-/// accept certificates that are revoked now.
-fn has_revocation_lists(id: &ObjectId, merged: &MergedConfig) -> bool {
-    let options = &merged.configuration.tls.options;
-    id.kind == ConfigObjectKind::TlsOptions
-        && options.get(&id.name).is_some_and(|it| !it.client_auth.crl_files.is_empty())
 }
 
 /// Returns `true` if objects of this kind have no runtime status, so that only their users can be

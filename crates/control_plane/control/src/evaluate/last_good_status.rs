@@ -196,6 +196,9 @@ fn mark_last_good(
 ) {
     // The rollback did not help, so the object stays disabled.
     if *status == ObjectStatus::Disabled {
+        if let Some(configured) = configured.filter(|errors| !errors.is_empty()) {
+            *errors = configured;
+        }
         return;
     }
     *status = ObjectStatus::Warning;

@@ -3,10 +3,13 @@
 //!
 //! An object that worked before and is now broken keeps its last known good version, with its
 //! dependencies, until it is fixed or deleted. The runtime status shows it as configured, with its
-//! errors and the status `warning`. An object that never worked is `disabled`, as in Traefik.
+//! errors and the status `warning`. An object that never worked is `disabled`, as in Traefik. So is
+//! one whose good version would admit more than its newest text: see `rollback_policy.rs`.
 
+mod closed_routers;
 mod fail_closed;
 mod findings;
+mod grace_periods;
 mod last_good;
 mod last_good_status;
 mod lint;
@@ -16,13 +19,16 @@ mod reference_queries;
 mod references;
 #[cfg(test)]
 mod reload_tests;
+mod rollback_policy;
 mod source_locations;
 mod stored_objects;
 #[cfg(test)]
 mod tests;
+mod written_objects;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use config::Diagnostic;
 use config::protection::ProtectionModel;
@@ -34,14 +40,17 @@ use routing::compile::{CompileInput, CompileOutput, MergedObjects, RuntimeStatus
 pub(crate) use self::fail_closed::FailClosedPolicy;
 use self::fail_closed::needs_unparsable_service;
 use self::findings::DiagnosticsBuilder;
+use self::grace_periods::GracePeriods;
 use self::last_good_status::LastGoodRollback;
 pub use self::lint::ApiRoute;
 use self::reassigned::Ownership;
+use self::rollback_policy::RollbackPolicy;
 pub(crate) use self::stored_objects::{ObjectKey, ObjectsRecord, RestoredObjects};
 use crate::aggregate::{
     MergedConfig, ObjectId, PreviousConfig, StaticInputs, merge, set_addresses,
 };
 use crate::dns_discovery::ResolvedAddresses;
+use crate::router_summary::ROUTER_KINDS;
 use crate::{BuiltInServices, ObjectLocator};
 
 /// The result of evaluating a configuration.
@@ -63,6 +72,10 @@ pub struct EvaluatedConfig {
     broken_objects: BTreeSet<ObjectId>,
     /// The objects that run on their last known good version.
     rolled_back: BTreeSet<ObjectId>,
+    /// The broken routers that have access control, and deny all requests.
+    pub(crate) closed_routers: BTreeSet<ObjectId>,
+    /// When each guard that has disappeared, or lost a file, fails closed.
+    grace_deadlines: BTreeMap<ObjectId, Instant>,
     ownership: Ownership,
     diagnostics_builder: DiagnosticsBuilder,
 }
@@ -145,7 +158,17 @@ pub(crate) fn evaluate_with_policy(
     let not_good =
         known.map(|(_, broken)| &*fail_closed.with_unsupported(broken) | &ownership.reassigned);
     let good = known.zip(not_good.as_ref());
-    let good = good.map(|((merged, _), broken)| PreviousConfig { merged, broken_objects: broken });
+    let grace = GracePeriods::new(previous);
+    let policy = RollbackPolicy { inputs: &inputs, updates, grace: &grace };
+    let earlier = known.map(|(merged, _)| merged);
+    let may_restore = &|id: &ObjectId, merged: &MergedConfig| {
+        earlier.is_some_and(|good| policy.allows(id, merged, good, &BTreeSet::new()))
+    };
+    let good = good.map(|((merged, _), broken_objects)| PreviousConfig {
+        merged,
+        broken_objects,
+        may_restore,
+    });
     let before = previous.map(|previous| &previous.compiled);
     let mut missing_access = Vec::new();
     let mut compile = |merged: &MergedConfig| {
@@ -153,6 +176,9 @@ pub(crate) fn evaluate_with_policy(
         (configuration, missing_access) =
             fail_closed.cluster_rules.enforce(merged, &inputs, updates);
         let fails_closed = |kind, name: &str| {
+            if !ROUTER_KINDS.contains(&kind) {
+                return !policy.allows_stale_file(&ObjectId::new(kind, name), merged);
+            }
             let router = ObjectId::new(kind, merged.configured_name(name));
             fail_closed.applies_to(&router, merged) || needs_unparsable_service(&router, merged)
         };
@@ -170,29 +196,36 @@ pub(crate) fn evaluate_with_policy(
     let mut broken = last_good::broken_objects(&compiled.runtime_status, &merged);
     let mut configured_status = None;
     let mut replaced = BTreeMap::new();
-    if let Some(good) = &good {
-        for _ in 0..ROLLBACK_ROUNDS_MAX {
+    for _ in 0..ROLLBACK_ROUNDS_MAX {
+        let mut plan = Vec::new();
+        if let Some(good) = &good {
             let not_good =
                 good.broken_objects | &fail_closed.rollback_exempt_objects(&broken, &merged);
-            let usable = PreviousConfig { merged: good.merged, broken_objects: &not_good };
-            let plan = last_good::plan_rollback(&broken, &merged, &usable, &replaced);
-            if plan.is_empty() {
-                break;
+            let may_restore = &|id: &_, merged: &_| policy.allows(id, merged, good.merged, &broken);
+            let usable = PreviousConfig { broken_objects: &not_good, may_restore, ..*good };
+            plan = last_good::plan_rollback(&broken, &merged, &usable, &replaced);
+            for id in &plan {
+                replaced.insert(id.clone(), merged.contains(id));
+                merged.restore_from(good.merged, id);
             }
-            for id in plan {
-                let was_there = merged.contains(&id);
-                merged.restore_from(good.merged, &id);
-                replaced.insert(id, was_there);
-            }
-            merged.drop_unusable_health_checks();
-            merged.apply_models(&inputs, Some(good.merged));
-            expandable_hosts = set_addresses(&mut merged);
-            let mut next = compile(&merged);
-            last_good::keep_watching(&compiled, &broken, &mut next);
-            configured_status.get_or_insert(std::mem::replace(&mut compiled, next).runtime_status);
-            broken = last_good::broken_objects(&compiled.runtime_status, &merged);
         }
+        if plan.is_empty() {
+            plan = closed_routers::close_dropped(&mut merged, &broken, earlier, &inputs);
+            replaced.extend(plan.iter().map(|id| (id.clone(), true)));
+        }
+        if plan.is_empty() {
+            break;
+        }
+        merged.drop_unusable_health_checks();
+        merged.apply_models(&inputs, earlier);
+        expandable_hosts = set_addresses(&mut merged);
+        let mut next = compile(&merged);
+        last_good::keep_watching(&compiled, &broken, &mut next);
+        configured_status.get_or_insert(std::mem::replace(&mut compiled, next).runtime_status);
+        broken = last_good::broken_objects(&compiled.runtime_status, &merged);
     }
+    let closed_routers =
+        closed_routers::list_protected(&merged, &broken, &compiled.runtime_status, &inputs);
     merged.diagnostics.extend(missing_access);
     let uses_last_good = !replaced.is_empty() || merged.uses_last_good();
     let rolled_back = replaced.keys().chain(&merged.last_good_ids).cloned().collect();
@@ -217,6 +250,8 @@ pub(crate) fn evaluate_with_policy(
         merged,
         broken_objects: broken,
         rolled_back,
+        closed_routers,
+        grace_deadlines: grace.deadlines(),
         ownership,
         diagnostics_builder,
     }
@@ -225,6 +260,11 @@ pub(crate) fn evaluate_with_policy(
 impl EvaluatedConfig {
     pub(crate) fn merged(&self) -> &MergedConfig {
         &self.merged
+    }
+
+    /// Returns when this configuration must be evaluated again, because a grace period ends.
+    pub(crate) fn expires_at(&self) -> Option<Instant> {
+        self.grace_deadlines.values().min().copied()
     }
 
     /// Returns the objects that failed to build.

@@ -115,6 +115,8 @@ fn forget_last_good(evaluated: &mut EvaluatedConfig) {
         let names = merged.configuration.names(kind).into_iter().chain(merged.routers.keys());
         broken_objects.extend(names.map(|name| ObjectId::new(kind, name)));
     }
+    // A closed router would take over the match of its previous version.
+    evaluated.merged.routers = Default::default();
 }
 
 /// A provider with a file for each section.

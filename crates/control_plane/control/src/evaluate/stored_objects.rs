@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::EvaluatedConfig;
 use super::last_good::has_no_status;
 use super::references::references;
-use crate::aggregate::{MergedConfig, ObjectId, PreviousConfig, StaticInputs, set_addresses};
+use crate::aggregate::{MergedConfig, ObjectId, StaticInputs, set_addresses};
 use crate::dns_discovery::ResolvedAddresses;
 use crate::remote_configuration::section_path;
 use crate::{ExportedProviderConfig, WireFormatVersion, decode_providers, encode_providers};
@@ -53,10 +53,10 @@ pub(crate) struct RestoredObjects {
 impl ObjectsRecord {
     pub(crate) fn new(evaluated: &EvaluatedConfig, update: &MergedProviderConfig) -> Self {
         let (merged, defined) = (&evaluated.merged, DefinedObjects::new(update));
-        let own = evaluated
-            .rolled_back
-            .difference(&evaluated.broken_objects)
-            .filter(|id| defined.owns(id));
+        // A closed router is stored too, because only that version says which requests it matches.
+        let is_kept =
+            |id: &&ObjectId| !evaluated.broken_objects.contains(id) || merged.router(id).is_some();
+        let own = evaluated.rolled_back.iter().filter(is_kept).filter(|id| defined.owns(id));
         let mut kept = MergedConfig::default();
         own.clone().for_each(|id| kept.restore_from(merged, id));
         let mut configuration = kept.configuration;
@@ -165,13 +165,12 @@ impl RestoredObjects {
         evaluated: &EvaluatedConfig,
         update: &MergedProviderConfig,
     ) -> Option<Self> {
-        let active =
-            PreviousConfig { merged: &evaluated.merged, broken_objects: &evaluated.broken_objects };
+        let (active, broken) = (&evaluated.merged, &evaluated.broken_objects);
         let defined = DefinedObjects::new(update);
-        let works =
-            |id: &ObjectId| active.has_good_version(id) && !is_unbuilt(id, &evaluated.runtime);
-        self.needed_ids
-            .retain(|id| !works(id) && (defined.contains(id) || active.merged.contains(id)));
+        let works = |id: &ObjectId| {
+            active.contains(id) && !broken.contains(id) && !is_unbuilt(id, &evaluated.runtime)
+        };
+        self.needed_ids.retain(|id| !works(id) && (defined.contains(id) || active.contains(id)));
         self.objects.configuration.tls.certificates.clear();
         (!self.needed_ids.is_empty()).then_some(self)
     }

@@ -1,4 +1,5 @@
 mod label_conflicts;
+mod revocations;
 
 use routing::compile::ObjectStatus;
 use testkit::temp_dir::TempDir;
@@ -351,23 +352,6 @@ fn unchanged_servers_are_reused_across_reloads() {
     let first = server(history.check(GOOD, ALL_WELL, &[]));
     let second = server(history.check(&GOOD.replace("/a", "/b"), ALL_WELL, &[]));
     assert!(Arc::ptr_eq(&first, &second));
-}
-
-#[test]
-fn a_chain_with_a_missing_member_keeps_its_last_good_version() {
-    let good = GOOD.replace("[m]", "[c]") + "    c: {chain: {middlewares: [m]}}\n";
-    let mut history = History::new();
-    let well = &["r@file enabled", "app@file enabled", "c@file enabled", "m@file enabled"];
-    history.check(&good, well, &[]);
-    let evaluated = history.check(
-        &good.replace("middlewares: [m]", "middlewares: [m, nothere]"),
-        &["r@file enabled", "app@file enabled", "c@file warning", "m@file enabled"],
-        &["error: file.yml:12:34: middleware \"c@file\": middleware \"nothere@file\" does not \
-           exist (the last known good version stays active)"],
-    );
-    let chain = evaluated.runtime.middlewares["c@file"].middleware.chain.clone();
-    assert_eq!(chain.expect("a chain").middlewares, ["m", "nothere"], "as written");
-    assert_eq!(history.served(), ["r@file"]);
 }
 
 #[test]

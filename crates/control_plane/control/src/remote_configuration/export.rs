@@ -6,17 +6,20 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use bytes::Bytes;
-use config::dynamic::{Configuration, InlinableFile, Middleware, RouterTls, TlsCertificate};
+use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::{
+    ClientAuth, Configuration, InlinableFile, Middleware, RouterTls, TlsCertificate, TlsOptions,
+};
 use config::secret_resource_refs::{Account, DEFAULT_GEOIP_DATABASE, FilePath, LocalResource};
 use exchange::{MiddlewareFactory, WatchedPath};
 use routing::split_name;
 
 use super::{
-    ExportedConfig, ExportedFileTimes, ExportedProviderConfig, SHARED_PROVIDER, export_key,
-    modified_at,
+    CLOSED_SUFFIX, ExportedConfig, ExportedFileTimes, ExportedProviderConfig, SHARED_PROVIDER,
+    export_key, modified_at,
 };
 use crate::ControlPlaneState;
-use crate::aggregate::{DEFAULT_TLS_NAME, INTERNAL_PROVIDER};
+use crate::aggregate::{DEFAULT_TLS_NAME, INTERNAL_PROVIDER, MergedConfig, ObjectId};
 use crate::evaluate::EvaluatedConfig;
 
 impl ControlPlaneState {
@@ -76,15 +79,16 @@ pub(crate) fn group_by_provider(
     }
     // The shared `default` objects have unqualified names, so any provider can carry them.
     let shared = all.entry(SHARED_PROVIDER.to_owned()).or_default();
-    let defaults = tls.options.get_key_value(DEFAULT_TLS_NAME);
-    shared.configuration.tls.options.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
+    let defaults = default_tls_options(merged);
+    shared.configuration.tls.options.extend(defaults.map(|it| (DEFAULT_TLS_NAME.to_owned(), it)));
     let defaults = tls.stores.get_key_value(DEFAULT_TLS_NAME);
     shared.configuration.tls.stores.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
     // A data node may roll back the routers that are listed as disabled. The others fail closed.
     for id in evaluated.broken_objects().iter().filter(|id| !evaluated.is_reassigned(id)) {
         let (name, provider) = split_name(&id.name);
         if let Some(given) = all.get_mut(provider) {
-            given.disabled.insert(id.kind, name);
+            let suffix = if evaluated.closed_routers.contains(id) { CLOSED_SUFFIX } else { "" };
+            given.disabled.insert(id.kind, &[name, suffix].concat());
         }
     }
     for (provider, given) in &mut all {
@@ -92,6 +96,25 @@ pub(crate) fn group_by_provider(
         given.provider.clone_from(provider);
     }
     all
+}
+
+/// Without default options, a data node keeps its last ones. If the invalid ones may require client
+/// certificates, it gets an unreadable revocation list instead, with which every release fails closed.
+fn default_tls_options(merged: &MergedConfig) -> Option<TlsOptions> {
+    if let Some(active) = merged.configuration.tls.options.get(DEFAULT_TLS_NAME) {
+        return Some(active.clone());
+    }
+    let id = ObjectId::new(ConfigObjectKind::TlsOptions, DEFAULT_TLS_NAME);
+    let written = merged.written_access.get(&id).and_then(|access| access.readable());
+    let written = written.and_then(|objects| objects.tls.options.get(DEFAULT_TLS_NAME));
+    let client_auth = ClientAuth {
+        client_auth_type: "RequireAndVerifyClientCert".to_owned(),
+        ca_files: Vec::new(),
+        crl_files: vec![format!("-----BEGIN {REVOCATION_LIST}-----")],
+    };
+    let may_be_guard = merged.unparsable.contains(&id)
+        && written.is_none_or(|options| options.client_auth != ClientAuth::default());
+    may_be_guard.then(|| TlsOptions { client_auth, ..TlsOptions::default() })
 }
 
 fn distribute_objects<'a, T: Clone + 'a, Map: Extend<(String, T)>>(
@@ -262,7 +285,7 @@ const PRIVATE_KEY: &str = "PRIVATE KEY";
 
 #[cfg(test)]
 mod tests {
-    use config::dynamic::{BasicAuth, CertificateAndStores, TlsOptions};
+    use config::dynamic::{BasicAuth, CertificateAndStores};
     use provider_api::MergedProviderConfig;
     use registry::MiddlewareAndServiceFactory;
     use testkit::temp_dir::TempDir;
@@ -339,11 +362,13 @@ mod tests {
         let options = |evaluated: &EvaluatedConfig| {
             evaluated.configuration().tls.options.get(DEFAULT_TLS_NAME).cloned()
         };
-        let unreadable = "tls: {options: {default: {clientAuht: {}}}}";
+        let unreadable = "tls: {options: {default: {minVersoin: x}}}";
         assert_eq!(options(&follow("{}", None)), Some(TlsOptions::default()));
         assert_eq!(options(&follow(unreadable, None)), None);
         let good = follow("tls: {options: {default: {minVersion: VersionTLS13}}}", None);
         assert!(options(&good).is_some_and(|options| options.min_version == "VersionTLS13"));
         assert_eq!(options(&follow(unreadable, Some(&good))), options(&good));
+        let closed = follow("tls: {options: {default: {clientAuht: {}}}}", Some(&good));
+        assert!(options(&closed).is_some_and(|options| options.client_auth.is_required()));
     }
 }

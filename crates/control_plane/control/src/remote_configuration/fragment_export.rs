@@ -15,8 +15,8 @@ use twox_hash::XxHash64;
 use super::export::{FileEmbedder, group_by_provider};
 use super::fragments::{CERTIFICATES_SECTION, DISABLED_PREFIX, ORDER_PREFIX_BYTES, ORDER_SECTION};
 use super::{
-    ExportedFileTimes, ExportedProviderConfig, SHARED_PROVIDER, detach_optional_fields,
-    encode_providers, router_access, section_path, write_changed_defaults,
+    CLOSED_SUFFIX, ExportedFileTimes, ExportedProviderConfig, SHARED_PROVIDER,
+    detach_optional_fields, encode_providers, router_access, section_path, write_changed_defaults,
 };
 use crate::ControlPlaneState;
 use crate::router_summary::ROUTER_KINDS;
@@ -200,7 +200,8 @@ impl Encoder<'_, '_> {
         for kind in ROUTER_KINDS {
             for name in provider.disabled.for_kind(kind).into_iter().flatten() {
                 let section = section_path(kind).join(".");
-                let key = format!("{}/{DISABLED_PREFIX}{section}/{name}", provider.provider);
+                let router = name.strip_suffix(CLOSED_SUFFIX).unwrap_or(name);
+                let key = format!("{}/{DISABLED_PREFIX}{section}/{router}", provider.provider);
                 self.add(key, |it| it.disabled.insert(kind, name));
             }
         }

@@ -58,11 +58,7 @@ impl ConfigInventory {
                 Some(Value::Object(objects)) => {
                     for (name, object) in objects {
                         let mut options = option_hashes(object);
-                        if exported
-                            .disabled
-                            .for_kind(kind)
-                            .is_some_and(|names| names.contains(name))
-                        {
+                        if exported.disabled.mentions(kind, name) {
                             options.insert("status".to_owned(), 0);
                         }
                         self.0.insert(format!("{kind} {name}@{provider}"), options);

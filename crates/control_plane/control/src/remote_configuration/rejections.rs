@@ -21,8 +21,7 @@ pub(crate) fn describe(remotes: &[ExportedProviderConfig], runtime: &RuntimeStat
         let is_site = provider_of(router.service) != INTERNAL_PROVIDER
             || split_name(router.service).0 == "noop";
         let remote = remotes.iter().find(|it| it.provider == provider);
-        let disabled = remote.and_then(|it| it.disabled.for_kind(router.kind));
-        is_site && disabled.is_some_and(|names| !names.contains(name))
+        is_site && remote.is_some_and(|it| !it.disabled.mentions(router.kind, name))
     };
     let routers = RouterSummary::iter_all(runtime);
     let routers = routers.filter(|it| it.status == ObjectStatus::Disabled && is_rejected(it));

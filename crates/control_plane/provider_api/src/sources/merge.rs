@@ -23,9 +23,19 @@ pub(super) fn merge(sources: &[SourceState], duplicate_policy: DuplicateNamePoli
     };
     let (rejected_objects, shared_names) = (HashSet::new(), HashSet::new());
     let mut merging = SourceMerger { update, rejected_objects, shared_names, duplicate_policy };
+    let mut vanished = Vec::new();
     for source in sources {
+        let mut guards = source.vanished_guards();
+        guards.retain(|guard| !merging.is_name_taken(guard.kind, &guard.name));
         merging.add_source(source);
+        for guard in guards {
+            merging.update.configuration.remove(guard.kind, &guard.name);
+            vanished.push(guard);
+        }
     }
+    // They count as deleted, unless they have moved to another source.
+    vanished.retain(|guard| !merging.is_name_taken(guard.kind, &guard.name));
+    merging.update.rejected_objects.extend(vanished);
     MergeResult { update: merging.update, shared_names: merging.shared_names }
 }
 

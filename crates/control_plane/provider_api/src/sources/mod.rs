@@ -9,12 +9,13 @@ mod replicas;
 #[cfg(test)]
 mod tests;
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject};
-use config::dynamic::Configuration;
+use config::dynamic::{AccessRestriction, Configuration};
+use config::{Cause, Diagnostic};
 
 pub use self::conflicts::ExternalObjects;
 use self::incremental_merge::MergeResult;
@@ -88,6 +89,7 @@ impl SourceSet {
             let sources = ReplicaSources {
                 states: self.states.clone(),
                 service_names: delivery.service_names,
+                hosts: delivery.hosts,
             };
             Arc::new(sources).merge(&provider, ExternalObjects::UNKNOWN)
         } else {
@@ -161,6 +163,29 @@ impl SourceState {
         Self { name: source.name, last_good, hidden_objects: Vec::new(), error: problem }
     }
 
+    /// Returns the objects that may be guards, if their file is empty or cannot be read.
+    fn vanished_guards(&self) -> Vec<RejectedObject> {
+        let has_vanished = self.error.as_ref().is_some_and(|error| {
+            error.code == "empty-file"
+                || matches!(error.cause(), Some(Cause::Io { path: Some(_), .. }))
+        });
+        let Some(content) = self.last_good.as_ref().filter(|_| has_vanished) else {
+            return Vec::new();
+        };
+        let Configuration { http, tcp, tls, .. } = &content.configuration;
+        let may_be_guard = |RejectedObject { kind, name, .. }: &RejectedObject| match kind {
+            ConfigObjectKind::Middleware => {
+                http.middlewares[name].access_restriction() == AccessRestriction::Known
+            }
+            ConfigObjectKind::TcpMiddleware => {
+                tcp.middlewares[name].access_restriction() == AccessRestriction::Known
+            }
+            ConfigObjectKind::TlsOptions => tls.options[name].client_auth.is_required(),
+            _ => false,
+        };
+        list_objects(&content.configuration).filter(may_be_guard).collect()
+    }
+
     fn updated_with(self, source: ConfigFragment) -> Self {
         let mut now = Self::new(source);
         if let (Some(good), Some(before)) = (&mut now.last_good, &self.last_good)
@@ -179,6 +204,11 @@ impl SourceState {
                     .filter(|kind| !has_kind(good, *kind))
                     .collect();
                 now.hidden_objects = known.filter(|object| kinds.contains(&object.kind)).collect();
+                let corrected =
+                    LazyCell::new(|| good.with_corrected_sections().unwrap_or_default());
+                for hidden in &mut now.hidden_objects {
+                    hidden.access = corrected.written_access(hidden.kind, &hidden.name);
+                }
             }
             (None, Some(_)) => {
                 if let Some(problem) = &mut now.error {

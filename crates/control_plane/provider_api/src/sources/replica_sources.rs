@@ -13,6 +13,7 @@ use crate::{DuplicateNamePolicy, MergedProviderConfig};
 pub(super) struct ReplicaSources {
     pub(super) states: Vec<SourceState>,
     pub(super) service_names: HashMap<Arc<str>, String>,
+    pub(super) hosts: HashMap<Arc<str>, String>,
 }
 
 /// The input of a merge that had conflicts.
@@ -35,8 +36,7 @@ impl ReplicaSources {
         provider: &str,
         external: ExternalObjects<'_>,
     ) -> MergedProviderConfig {
-        let (sources, owners) =
-            conflicts::resolve(provider, &self.states, &self.service_names, external);
+        let (sources, owners) = conflicts::resolve(provider, &self, external);
         let update = merge::merge(&sources, DuplicateNamePolicy::Replicas).update;
         let has_conflicts = !external.providers.is_empty()
             || update.diagnostics.iter().any(|diagnostic| diagnostic.code == "duplicate-name");

@@ -52,12 +52,11 @@ impl HostnameLimit<'_> {
         denied
     }
 
-    /// Responds with 404 in place of each router that may restrict access, so that its requests do
-    /// not reach an open router of another container. The replacements are valid and have new
-    /// names, because an invalid object would keep its last known good version.
+    /// Closes each router that may restrict access, so that its requests do not reach an open
+    /// router of another container. It gets a new name, which no allowed replica has.
     fn block_protected_routes(&self, container: &str, decoded: &DecodedConfig) -> DecodedConfig {
         let location = SourceLocation::without_line(container);
-        let suffix = format!("denied-{}", normalize_name(container));
+        let suffix = format!("closed-{}", normalize_name(container));
         let valid_parts = decoded.rejected.iter().filter_map(|object| object.valid_part.as_deref());
         let configurations = valid_parts.chain([&decoded.configuration]);
         let mut blocked = DecodedConfig::default();
@@ -86,15 +85,11 @@ impl HostnameLimit<'_> {
                 },
                 entry_points: router.entry_points.clone(),
                 tls: router.tls.is_some().then(RouterTls::default),
-                service: name.clone(),
                 ..Router::default()
             };
-            let mut service = Service::default();
-            service.answer.get_or_insert_default().status = 404;
             blocked.record_location(ConfigObjectKind::Router, &name, &location);
-            blocked.record_location(ConfigObjectKind::Service, &name, &location);
             blocked.configuration.http.routers.insert(name.clone(), Arc::new(replacement));
-            blocked.configuration.http.services.insert(name, Arc::new(service));
+            blocked.fail_closed(ConfigObjectKind::Router, &name);
         }
         blocked
     }

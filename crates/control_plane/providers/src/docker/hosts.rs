@@ -254,8 +254,9 @@ fn publish(states: &HostStates, context: &ProviderContext) {
                 && let Some(service) = config.service_names.get(&source.name)
             {
                 let created_at = state.created_at.get(&*source.name);
-                instances
-                    .insert((created_at, format!("{host}/{}", source.name)), (service, content));
+                let name = format!("{host}/{}", source.name);
+                combined.hosts.insert(name.as_str().into(), host.clone());
+                instances.insert((created_at, name), (service, content));
             }
         }
     }

@@ -301,7 +301,7 @@ impl<'a> MiddlewareBuilder<'a> {
         name: &str,
         services: &mut ServiceBuilder<'a>,
     ) -> Result<CachedMiddleware, CompileError> {
-        let CompileInput { configuration, factory, .. } = *self.input;
+        let CompileInput { configuration, factory, fails_closed, .. } = *self.input;
         let configured =
             configuration.http.middlewares.get(name).ok_or_else(|| not_found_error(name))?;
         let existing = self
@@ -312,6 +312,10 @@ impl<'a> MiddlewareBuilder<'a> {
         let existing = existing.filter(|cached| {
             cached.plugin.is_none()
                 || self.previous_cache.experimental.as_ref() == self.input.experimental
+        });
+        let may_keep_content = || !fails_closed(ConfigObjectKind::Middleware, name);
+        let existing = existing.filter(|cached| {
+            !cached.sources.iter().any(|source| source.is_stale()) || may_keep_content()
         });
         let is_outdated =
             existing.is_some_and(|cached| cached.sources.iter().any(|source| source.is_outdated()));
@@ -373,7 +377,7 @@ impl<'a> MiddlewareBuilder<'a> {
                     CompileError::from(error).caused_by(cause)
                 });
                 // Keep the instance built from the previous file contents.
-                return match existing.filter(|_| is_outdated) {
+                return match existing.filter(|_| is_outdated && may_keep_content()) {
                     Some(cached) => {
                         Ok(CachedMiddleware { reload_error: Some(error), ..cached.clone() })
                     }

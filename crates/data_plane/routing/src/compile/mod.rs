@@ -82,7 +82,8 @@ pub struct CompileInput<'a> {
     pub default_rule_syntax: crate::rule::RuleSyntax,
     /// The plugin declarations.
     pub experimental: Option<&'a Experimental>,
-    /// Returns `true` for a router that must fail closed even if it has no access control.
+    /// Returns `true` for a router that must fail closed even if it has no access control, and for
+    /// a middleware or TLS options that must not keep the earlier content of an unusable file.
     pub fails_closed: &'a dyn Fn(ConfigObjectKind, &str) -> bool,
 }
 

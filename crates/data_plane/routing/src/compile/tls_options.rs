@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::Severity;
+use config::decode_dynamic::ConfigObjectKind;
 use foldhash::{HashMap, HashMapExt};
 use tls::{CertificateStore, DiagnosticSubject, ServerConfigs, ServerSettings, TlsDiagnostic};
 
@@ -63,12 +64,13 @@ pub(crate) fn build(input: &CompileInput<'_>, previous: &TlsCache) -> CompiledTl
     let settings = &input.configuration.tls;
     let (certificates, mut diagnostics) =
         CertificateStore::load(settings, previous.certificates.as_ref());
-    let (configs, option_diagnostics) = ServerConfigs::build(
-        &settings.options,
-        &certificates,
-        ALPN_PROTOCOLS,
-        previous.configs.as_deref(),
-    );
+    let build = |previous: Option<&ServerConfigs>| {
+        ServerConfigs::build(&settings.options, &certificates, ALPN_PROTOCOLS, previous)
+    };
+    let (mut configs, mut option_diagnostics) = build(previous.configs.as_deref());
+    if forget_expired_cas(input, &mut configs, &option_diagnostics) {
+        (configs, option_diagnostics) = build(Some(&configs));
+    }
     diagnostics.extend(option_diagnostics);
     let configs = Arc::new(configs);
     let mut watched_files: Vec<PathBuf> = certificates.files().to_vec();
@@ -94,6 +96,25 @@ pub(crate) fn build(input: &CompileInput<'_>, previous: &TlsCache) -> CompiledTl
         configs: Some(Arc::clone(&configs)),
     };
     CompiledTls { configs, option_errors, cache, diagnostics, watched_files }
+}
+
+/// Removes the options that may not keep their previous CAs. Returns `true` if there are any.
+fn forget_expired_cas(
+    input: &CompileInput<'_>,
+    configs: &mut ServerConfigs,
+    diagnostics: &[TlsDiagnostic],
+) -> bool {
+    let mut has_expired = false;
+    for error in diagnostics.iter().filter(|it| it.severity == Severity::Error) {
+        if let DiagnosticSubject::Options(name) = &error.subject
+            && configs.is_usable(name)
+            && (input.fails_closed)(ConfigObjectKind::TlsOptions, name)
+        {
+            configs.invalidate(name);
+            has_expired = true;
+        }
+    }
+    has_expired
 }
 
 /// Returns the qualified name of a router's TLS options.

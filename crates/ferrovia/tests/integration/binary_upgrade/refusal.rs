@@ -159,3 +159,15 @@ fn routes_put_through_the_rest_provider_survive_binary_upgrades() {
     assert_eq!(site.status("/tea"), Some(418));
     proxy.stop().expect("it ends well");
 }
+
+#[test]
+fn refusal_for_an_emptied_guard_says_who_is_still_admitted() {
+    let Some(site) = prepare() else { return };
+    let routes = "http:
+  routers: {y: {rule: 'Path(`/y`)', service: s, middlewares: [lan]}}
+  middlewares: {lan: {ipAllowList: {sourceRange: [127.0.0.1]}}}";
+    site.write("routes/y.yml", routes);
+    let _proxy = start(&site);
+    site.write("routes/y.yml", &routes.replace("127.0.0.1", ""));
+    check_refused(&site, &["router \"y@file\"", "still admits", "a restart closes"]);
+}

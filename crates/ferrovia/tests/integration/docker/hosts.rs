@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::json;
-use testkit::running_proxy::get;
+use testkit::running_proxy::{RunningProxy, get};
 use testkit::wait::eventually_within;
 
 use super::{Docker, LIMIT, command, tools};
@@ -38,6 +38,8 @@ fn silent_host_keeps_its_routes_and_delays_no_other() {
     proxy.wait_for_response("shop.test", "shop1");
     proxy.wait_for_response("shop.test", "shop2");
 
+    check_access_control(&proxy, [&one, &two]);
+
     // Without its address, the host drops all packets and closes no connection.
     run_on(&two, "ip address flush dev eth0");
     publish(&one, "blog1", "blog");
@@ -57,6 +59,35 @@ fn silent_host_keeps_its_routes_and_delays_no_other() {
     assert!(has_finding("host two, container shop2"));
     for _ in 0..4 {
         assert_eq!(proxy.body_or_status("shop.test"), "shop1");
+    }
+}
+
+/// Runs a container named `app` on each host, and revokes the access to the second.
+fn check_access_control(proxy: &RunningProxy, [one, two]: [&Docker; 2]) {
+    let start = |docker: &Docker, site: &str, labels: &[&str]| {
+        let rule = format!("--label=traefik.http.routers.{site}.rule=Host(`{site}.test`)");
+        let common = ["run", "-d", "-p", "0.0.0.0::80", "--name", "app", "-h", site, &rule];
+        docker.run(&[&common[..], labels, &["web"]].concat());
+    };
+    let list = "--label=traefik.http.routers.private.middlewares=lan";
+    let guard = "--label=traefik.http.middlewares.lan.ipallowlist.sourcerange=127.0.0.1";
+    start(one, "public", &[]);
+    start(two, "private", &[list, guard]);
+    proxy.wait_for_response("private.test", "private");
+    proxy.wait_for_response("public.test", "public");
+    for _ in 0..4 {
+        assert_eq!(proxy.body_or_status("public.test"), "public");
+    }
+    let (misspelled, emptied) = (list.replace("routers", "router"), guard.replace("127.0.0.1", ""));
+    for (labels, finding) in
+        [([&*misspelled, guard], "not understood"), ([list, &emptied], "sourceRange")]
+    {
+        two.run(&["rm", "-f", "app"]);
+        start(two, "private", &labels);
+        eventually_within(finding, LIMIT, || {
+            get(proxy.api(), "127.0.0.1", "/api/diagnostics").1.contains(finding)
+        });
+        assert_eq!(proxy.body_or_status("private.test"), "404");
     }
 }
 

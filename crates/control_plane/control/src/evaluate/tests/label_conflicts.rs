@@ -11,9 +11,11 @@ use super::*;
 use crate::remote_configuration::export::group_by_provider;
 use crate::testing::{built_in_services, parse_static_config, provider_update};
 
+mod other_providers_and_hosts;
 mod random_containers;
 
-/// A container named `service-number`. Its labels are separated by spaces, and lack `traefik.`.
+/// A container named `service-number` or `service-on-host`. Its labels are separated by spaces, and
+/// lack `traefik.`.
 type Container = (String, String);
 
 /// Returns a container with a router and a service of its own, and further labels.
@@ -80,6 +82,8 @@ impl Cluster {
         let mut delivery = UnmergedProviderConfig { duplicate_policy, ..Default::default() };
         for container in containers {
             delivery.add_instance(&container.0, service_of(&container.0), decode(container));
+            let host = container.0.split_once("-on-").map(|(_, host)| host.to_owned());
+            delivery.hosts.extend(host.map(|host| (container.0.as_str().into(), host)));
         }
         let docker = self.docker.merge("docker".into(), delivery);
         let Self { static_configuration: settings, built_in, .. } = &*self;
@@ -121,7 +125,8 @@ impl Cluster {
     }
 }
 
-/// Decodes labels. The container's name is its address, unless the name ends with `down`.
+/// Decodes labels. The container's name is its address, unless the name ends with `down`. A service
+/// named `implicit` counts as its default service.
 fn decode((name, labels): &Container) -> Arc<config::decode_dynamic::DecodedConfig> {
     let labels: Vec<String> =
         labels.split_whitespace().map(|label| format!("traefik.{label}")).collect();
@@ -139,6 +144,9 @@ fn decode((name, labels): &Container) -> Arc<config::decode_dynamic::DecodedConf
         servers.resize_with(count, Default::default);
         servers.iter_mut().for_each(|server| server.address = format!("{name}:80"));
     }
+    content
+        .default_services
+        .push((config::decode_dynamic::ConfigObjectKind::Service, "implicit".to_owned()));
     Arc::new(content)
 }
 
@@ -416,16 +424,18 @@ fn broken_router_never_falls_back_to_another_container() {
 }
 
 #[test]
-fn new_replica_with_invalid_middleware_uses_last_good_version() {
+fn new_replica_with_invalid_middleware_uses_last_good_version_unless_it_is_a_guard() {
     Cluster::new()
-        .check(&[secured("a-1", ALLOW_1)], &["a [::1] [a-1]"])
-        .check(&[secured("a-2", "ipallowlist.sourcerange=x")], &["a [::1] [a-2]"]);
+        .check(&[secured("a-1", HEADERS)], &["a [headers] [a-1]"])
+        .check(&[secured("a-2", "headers.framedeny=x")], &["a [headers] [a-2]"])
+        .check(&[secured("a-3", ALLOW_1)], &["a [::1] [a-3]"])
+        .check(&[secured("a-4", "ipallowlist.sourcerange=x")], &[]);
 }
 
 #[test]
-fn name_conflict_with_circular_chain_denies_requests_of_outside_router() {
+fn name_conflict_with_circular_chain_disables_only_the_users_of_that_chain() {
     Cluster::with("{}", USES_SECURE).check(
         &[secured("a", "chain.middlewares=secure,secure"), secured("b", HEADERS)],
-        &["b [headers] [b]", "f@file [denied] []"],
+        &["b [headers] [b]"],
     );
 }

@@ -5,9 +5,11 @@
 //!
 //! - Who defines a name, and what a list of middlewares does: `definitions.rs`
 //! - The access control of its objects: `source_scope.rs`
+//! - Containers of the same name on several hosts: `default_services.rs`
 //! - The changes to one source: `source_edits.rs`
 //! - HTTP and TCP objects behind one interface: `protocol.rs`
 
+mod default_services;
 mod definitions;
 mod protocol;
 mod source_edits;
@@ -25,17 +27,22 @@ use self::protocol::{HTTP, Protocol, TCP};
 use self::source_edits::SourceEdits;
 pub use self::source_scope::ExternalObjects;
 use self::source_scope::RouterDefinition;
-use super::SourceState;
+use super::{ReplicaSources, SourceState};
 use crate::ObjectOwners;
 
 /// Returns the sources to merge, in order of precedence, and the owners of their objects.
 pub(super) fn resolve(
     provider: &str,
-    states: &[SourceState],
-    service_names: &HashMap<Arc<str>, String>,
+    ReplicaSources { states, service_names, hosts }: &ReplicaSources,
     external: ExternalObjects<'_>,
 ) -> (Vec<SourceState>, ObjectOwners) {
-    let instances = definitions::list_instances(states, service_names);
+    let mut instances = definitions::list_instances(states, service_names);
+    if !hosts.is_empty() {
+        let unsplit = Definitions::new(provider, &instances, external);
+        for (source, content) in default_services::split(&unsplit, hosts) {
+            instances[source].content = Arc::new(content);
+        }
+    }
     let definitions = Definitions::new(provider, &instances, external);
     let mut resolver = ConflictResolver {
         definitions: &definitions,
@@ -204,6 +211,11 @@ impl<'a> ConflictResolver<'a> {
     ) -> Vec<&'a str> {
         let definitions = self.definitions;
         // An invalid router may run on its last known good version, whose service is unknown.
+        if from.router.is_unreadable && target.router.is_unreadable {
+            let mut services = definitions.names(target.source, protocol.service);
+            services.retain(|name| definitions.defines(from.source, protocol.service, name));
+            return services;
+        }
         let from = if from.router.is_unreadable { target } else { from };
         let service = from.router.service;
         let Some(name) = definitions.local_name(service) else {

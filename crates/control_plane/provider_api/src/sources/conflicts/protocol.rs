@@ -50,6 +50,17 @@ impl Protocol {
         }
     }
 
+    pub(super) fn set_service(self, objects: &mut Configuration, router: &str, service: String) {
+        let field = if self == HTTP {
+            objects.http.routers.get_mut(router).map(|router| &mut Arc::make_mut(router).service)
+        } else {
+            objects.tcp.routers.get_mut(router).map(|router| &mut router.service)
+        };
+        if let Some(field) = field {
+            *field = service;
+        }
+    }
+
     pub(super) fn has_servers(self, objects: &Configuration) -> bool {
         if self == HTTP {
             let services = objects.http.services.values();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::Diagnostic;
-use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
+use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, WrittenAccess};
 use config::dynamic::{Configuration, Middleware, Respond, TcpIpAllowList, TcpMiddleware};
 
 use super::protocol::{HTTP, Protocol, TCP, local_name};
@@ -42,6 +42,9 @@ impl SourceEdits<'_> {
         for rejected in &mut content.rejected {
             if let Some(valid_part) = &mut rejected.valid_part {
                 self.edit_objects(Arc::make_mut(valid_part), provider);
+            }
+            if let WrittenAccess::Readable(object) = &mut rejected.access {
+                self.edit_objects(Arc::make_mut(object), provider);
             }
             if let Some(new) = self.renames.get(&(rejected.kind, &rejected.name)).cloned() {
                 rejected.name = new;
@@ -118,7 +121,7 @@ impl SourceEdits<'_> {
     }
 }
 
-fn rename(objects: &mut Configuration, kind: ConfigObjectKind, old: &str, new: &str) {
+pub(super) fn rename(objects: &mut Configuration, kind: ConfigObjectKind, old: &str, new: &str) {
     macro_rules! rename_in {
         ($map:expr) => {
             if let Some(object) = $map.remove(old) {
@@ -131,6 +134,7 @@ fn rename(objects: &mut Configuration, kind: ConfigObjectKind, old: &str, new: &
         ConfigObjectKind::Service => rename_in!(objects.http.services),
         ConfigObjectKind::Middleware => rename_in!(objects.http.middlewares),
         ConfigObjectKind::TcpRouter => rename_in!(objects.tcp.routers),
+        ConfigObjectKind::TcpService => rename_in!(objects.tcp.services),
         ConfigObjectKind::TcpMiddleware => rename_in!(objects.tcp.middlewares),
         _ => {}
     }

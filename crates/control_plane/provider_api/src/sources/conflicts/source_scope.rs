@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use config::decode_dynamic::ConfigObjectKind;
+use config::decode_dynamic::{ConfigObjectKind, RejectedObject};
 use config::dynamic::{AccessRestriction, Configuration, Middleware, TlsOptions};
 use config::protection::{Definition, Protection, ProtectionModel, RouterView};
 use config::qualified_names::split_name;
@@ -32,7 +32,10 @@ impl<'a> ExternalObjects<'a> {
             _ => *update.provider == *provider,
         };
         match self.providers.iter().find(is_owner) {
-            Some(owner) => Some(Definition::new(&owner.configuration, key)),
+            Some(owner) => {
+                let rejected = find_rejected(&owner.rejected_objects, kind, key);
+                Some(Definition::new(rejected.unwrap_or(&owner.configuration), key))
+            }
             None if self.providers.is_empty() => None,
             None => Some(Definition::new(&BUILT_IN_OBJECTS, name)),
         }
@@ -50,21 +53,27 @@ pub(super) struct RouterDefinition<'a> {
     pub(super) source: usize,
     pub(super) router: RouterView<'a>,
     pub(super) protection: Protection,
+    /// Whether its access control is not understood.
+    is_closed: bool,
 }
 
 impl RouterDefinition<'_> {
     /// Returns `true` if this definition has all the access control of `other`.
     pub(super) fn protects(&self, other: &Self) -> bool {
         self.protection.includes(&other.protection)
+            && (self.is_closed || !other.is_closed)
             && self.router.keeps_client_limits_of(&other.router)
     }
 }
 
 impl<'a> SourceScope<'_, 'a> {
     pub(super) fn router(&self, protocol: Protocol, name: &str) -> RouterDefinition<'a> {
-        let router = protocol.router_view(self.definitions.content(self.source), name);
+        let content = self.definitions.content(self.source);
+        let router = protocol.router_view(content, name);
+        let is_closed = router.is_unreadable
+            && find_rejected(&content.rejected, protocol.router, name).is_none();
         let protection = self.router_protection(&self.qualify(name), router);
-        RouterDefinition { source: self.source, router, protection }
+        RouterDefinition { source: self.source, router, protection, is_closed }
     }
 
     pub(super) fn local_protection(&self, kind: ConfigObjectKind, name: &str) -> Protection {
@@ -91,13 +100,23 @@ impl ProtectionModel for SourceScope<'_, '_> {
             return Some(Definition { scope: Some(usize::MAX), ..found });
         }
         let owner = definitions.find(scope.unwrap_or(self.source), kind, key)?;
-        let objects = &definitions.content(owner).configuration;
+        let content = definitions.content(owner);
+        let objects = find_rejected(&content.rejected, kind, key).unwrap_or(&content.configuration);
         Some(Definition { objects, key, scope: Some(owner) })
     }
 
     fn restriction(&self, middleware: &Middleware) -> Option<AccessRestriction> {
         (self.definitions.external.restriction)(middleware)
     }
+}
+
+/// Returns a rejected object, if its access control is readable.
+fn find_rejected<'a>(
+    rejected: &'a [RejectedObject],
+    kind: ConfigObjectKind,
+    name: &str,
+) -> Option<&'a Configuration> {
+    rejected.iter().find(|object| object.kind == kind && object.name == name)?.access.readable()
 }
 
 static BUILT_IN_OBJECTS: LazyLock<Configuration> = LazyLock::new(|| {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use config::decode_dynamic::DecodedConfig;
-use config::dynamic::{Configuration, Service};
+use config::decode_dynamic::{DecodedConfig, WrittenAccess};
+use config::dynamic::{Configuration, Router};
 use config::static_config::DockerHost;
 use routing::rule::{ExampleRequest, Rule, RuleSyntax};
 use serde_json::{Value, json};
@@ -32,17 +32,17 @@ fn translate(labels: &[&str], ports: Value) -> Arc<DecodedConfig> {
     translator.translate().sources.remove(0).content.expect("content")
 }
 
-/// Asserts that the only objects are routers that respond with 404, and their services.
+/// Asserts that the only objects are routers that fail closed.
 fn assert_only_blocks(decoded: &DecodedConfig, label: &str) {
-    let answer = json!({"answer": {"status": 404}});
-    let not_found: Arc<Service> = Arc::new(serde_json::from_value(answer).expect("a service"));
-    let mut expected = Configuration::default();
-    for (name, router) in &decoded.configuration.http.routers {
-        assert!(router.middlewares.is_empty(), "{label}");
-        expected.http.routers.insert(name.clone(), Arc::clone(router));
-        expected.http.services.insert(router.service.clone(), Arc::clone(&not_found));
-    }
-    assert_eq!(decoded.configuration, expected, "{label}");
+    assert_eq!(decoded.configuration, Configuration::default(), "{label}");
+    assert_eq!(routers(decoded).count(), decoded.rejected.len(), "{label}");
+    assert!(decoded.rejected.iter().all(|it| it.access == WrittenAccess::Invalid), "{label}");
+}
+
+/// Returns the routers that serve or fail closed.
+fn routers(decoded: &DecodedConfig) -> impl Iterator<Item = &Arc<Router>> {
+    let closed = decoded.rejected.iter().filter_map(|object| object.valid_part.as_deref());
+    closed.chain([&decoded.configuration]).flat_map(|objects| objects.http.routers.values())
 }
 
 fn binding(ip: &str, public: u16, private: u16) -> Value {
@@ -135,7 +135,6 @@ fn one_forbidden_label_on_restricted_docker_host_rejects_the_whole_container() {
     ] {
         let decoded = translate(&[label], json!([binding("0.0.0.0", 8000, 80)]));
         assert_only_blocks(&decoded, label);
-        assert!(decoded.rejected.is_empty(), "{label}");
         let finding = decoded.diagnostics.last().expect(label);
         assert_eq!(finding.code, "hostname-limit", "{label}");
         assert!(finding.to_string().contains("host lab, container app"), "{finding}");
@@ -161,7 +160,7 @@ fn denied_container_blocks_the_requests_that_it_would_have_protected() {
             let labels = [rule_label.as_str(), label.as_str()];
             let decoded = translate(&labels, json!([binding("0.0.0.0", 8000, 80)]));
             assert_only_blocks(&decoded, &label);
-            let routers = decoded.configuration.http.routers.values();
+            let routers = routers(&decoded);
             let found: Vec<(&str, i64)> =
                 routers.map(|router| (router.rule.as_str(), router.priority)).collect();
             let priority = i64::try_from(rule.len()).expect("a short rule");
@@ -191,7 +190,7 @@ fn random_routers_match_exactly_their_requests_within_the_limit() {
         let parse = |rule: &str| Rule::parse(rule, RuleSyntax::from_name(syntax)).expect(rule);
         let original = parse(&text);
         let mut rules = Vec::new();
-        for router in decoded.configuration.http.routers.values() {
+        for router in routers(&decoded) {
             if router.middlewares.is_empty() {
                 assert_only_blocks(&decoded, &text);
             }

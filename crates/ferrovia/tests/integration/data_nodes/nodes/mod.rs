@@ -9,6 +9,7 @@ mod local_overrides;
 mod protocol_replay;
 mod release_upgrades;
 mod revisions;
+mod revocations;
 
 use std::fs;
 use std::net::SocketAddr;

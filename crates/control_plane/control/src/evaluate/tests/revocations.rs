@@ -1,0 +1,276 @@
+//! Invalid edits of one site, on a control node, on a data node and after a restart.
+
+use std::time::Duration;
+
+use provider_api::{ConfigFragment, SourceSet, UnmergedProviderConfig};
+
+use self::Outcome::{Closed, Dropped, Served};
+use super::*;
+use crate::remote_configuration::export::group_by_provider;
+use crate::remote_configuration::rejections;
+use crate::testing::decode_config;
+
+const SITE: &str = "
+http:
+  routers:
+    r: {rule: Host(`a`), entryPoints: [web], middlewares: [all], tls: {options: o}, service: app}
+  services:
+    app: {loadBalancer: {servers: [{url: 'http://app'}]}}
+  middlewares:
+    all: {chain: {middlewares: [sts]}}
+    sts: {headers: {stsSeconds: 1}}
+    zip: {compress: {}}
+    lan: {ipAllowList: {sourceRange: ['::1']}}
+    bot: {blockpath: {regex: [x]}}
+tls: {options: {o: {sniStrict: true}}}
+";
+
+/// A replacement in the site's text.
+type Edit<'a> = (&'a str, &'a str);
+
+const ADD_GUARD: Edit<'_> = ("[all]", "[all, lan]");
+const ADD_MTLS: Edit<'_> = ("{o: {", "{o: {clientAuth: {clientAuthType: RequireAnyClientCert}, ");
+const DELETE_GUARD: Edit<'_> = ("    lan:", "    #");
+const SERVICE_TYPO: Edit<'_> = ("service: app", "service: ap");
+const ROUTER_TYPOS: [Edit<'_>; 5] = [
+    SERVICE_TYPO,
+    ("{rule:", "{colour: red, rule:"),
+    ("{rule:", "{ruel:"),
+    ("Host(", "Hots("),
+    ("[web]", "[wbe]"),
+];
+
+/// What becomes of the requests of the router `r`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Outcome {
+    Served,
+    Closed,
+    Dropped,
+}
+
+#[derive(Default)]
+struct Nodes {
+    text: String,
+    sources: SourceSet,
+    update: Option<MergedProviderConfig>,
+    control: Option<EvaluatedConfig>,
+    data: Option<EvaluatedConfig>,
+    restored: Option<RestoredObjects>,
+}
+
+impl Nodes {
+    #[track_caller]
+    fn start(edits: &[Edit<'_>]) -> Self {
+        let mut nodes = Self { text: SITE.to_owned(), ..Self::default() };
+        nodes.edit(edits, Served);
+        nodes
+    }
+
+    #[track_caller]
+    fn edit(&mut self, edits: &[Edit<'_>], expected: Outcome) -> &mut Self {
+        for (old, new) in edits {
+            assert!(self.text.contains(old), "{old} is not in {}", self.text);
+            self.text = self.text.replace(old, new);
+        }
+        let content = match self.text.is_empty() {
+            true => Err(Diagnostic::warning("empty-file", "the file is empty")),
+            false => Ok(decode_config(&self.text, "a.yml")),
+        };
+        let sources = vec![ConfigFragment { name: "a.yml".into(), content }];
+        let delivery = UnmergedProviderConfig { sources, ..Default::default() };
+        let update = self.update.insert(self.sources.merge("file".into(), delivery));
+        let restored = self.restored.take();
+        let history =
+            EvaluationHistory { previous: self.control.as_ref(), restored: restored.as_ref() };
+        let control = run(&[update], history, &FailClosedPolicy::default());
+
+        let exported = Vec::from_iter(group_by_provider(&control).into_values());
+        let updates = Vec::from_iter(exported.iter().map(|provider| provider.to_update()));
+        let history = EvaluationHistory { previous: self.data.as_ref(), restored: None };
+        let data = run(&Vec::from_iter(&updates), history, &FailClosedPolicy::new(&exported));
+
+        assert_eq!([&control, &data].map(outcome), [expected; 2], "{}", self.text);
+        assert_eq!(rejections::describe(&exported, &data.runtime), [""; 0], "{}", self.text);
+        (self.control, self.data) = (Some(control), Some(data));
+        self
+    }
+
+    #[track_caller]
+    fn restart(&mut self, expected: Outcome) -> &mut Self {
+        let (control, update) = self.control.take().zip(self.update.take()).expect("a run");
+        let record = ObjectsRecord::new(&control, &update);
+        self.restored = RestoredObjects::new("file".into(), &self.sources.configuration(), record);
+        self.edit(&[], expected)
+    }
+}
+
+fn run(
+    updates: &[&MergedProviderConfig],
+    history: EvaluationHistory<'_>,
+    policy: &FailClosedPolicy,
+) -> EvaluatedConfig {
+    let settings =
+        parse_static_config("entryPoints: {web: {address: ':1'}, office: {address: ':2'}}");
+    evaluate_with_policy(&settings, updates, &built_in_services(), history, None, 1, policy)
+}
+
+fn outcome(evaluated: &EvaluatedConfig) -> Outcome {
+    match evaluated.compiled.snapshot.entry_points["web"].https.router("r@file") {
+        Some(entry) if &*entry.route.service_name == "closed@internal" => Closed,
+        Some(_) => Served,
+        None => Dropped,
+    }
+}
+
+/// The outcome must last through a reload and a restart.
+#[track_caller]
+fn check(before: &[Edit<'_>], edits: &[Edit<'_>], expected: Outcome) {
+    Nodes::start(before).edit(edits, expected).edit(&[], expected).restart(expected);
+}
+
+#[test]
+fn mistake_that_decides_no_access_keeps_the_site_up() {
+    let others = [
+        ("http://app", "ftp://app"),
+        ("url:", "ulr:"),
+        ("stsSeconds: 1", "stsSeconds: 1y"),
+        ("{stsSeconds: 1}", "null"),
+        ("headers:", "haeders:"),
+        ("{chain: {", "{chain: {colour: red, "),
+        ("options: o", "options: o, certResolvr: x"),
+        ("sniStrict", "sniStrikt"),
+        ("sniStrict: true", "minVersion: x"),
+        ("  middlewares:\n", "  midlewares:\n"),
+        ("\nhttp:", "\nhtpp:"),
+    ];
+    for mistake in ROUTER_TYPOS.into_iter().chain(others) {
+        check(&[], &[mistake], Served);
+        check(&[ADD_GUARD, ADD_MTLS], &[mistake, ("[all,", "[all, zip,")], Served);
+    }
+    check(&[], &[("[all]", "[all, bot]"), ("[x]", "['(']")], Served);
+    check(&[], &[("`a`", "`b`"), SERVICE_TYPO], Served);
+}
+
+#[test]
+fn invalid_edit_of_a_guard_closes_its_router() {
+    for edit in [
+        ("['::1']", "[]"),
+        ("['::1']", "['::1', x]"),
+        ("{sourceRange", "{colour: red, sourceRange"),
+        ("{sourceRange: ['::1']}", "null"),
+        ("ipAllowList", "ipAlowList"),
+        ("RequireAnyClientCert", "RequireAndVerifyClientCert, caFiles: [/missing]"),
+        ("clientAuthType", "clientAuthTyp"),
+    ] {
+        check(&[ADD_GUARD, ADD_MTLS], &[edit], Closed);
+    }
+    check(&[ADD_GUARD], &[("::1", "::2"), ("  middlewares:\n", "  midlewares:\n")], Closed);
+}
+
+#[test]
+fn invalid_first_guard_closes_a_public_site() {
+    for edit in [
+        ("[all]", "[all, lna]"),
+        ("[sts]", "[sts, lna]"),
+        ("middlewares: [all]", "middleware: [all, lan]"),
+        ("middlewares: [all]", "middlewares: {a: b}"),
+        ("options: o", "options: o, middlewares: [lan]"),
+        ("options: o", "option: mtls"),
+        ("tls: {options: o}", "tsl: {options: mtls}"),
+        ("entryPoints", "entryPoint"),
+        ("{rule:", "{parentRef: [gate], rule:"),
+        ("app: {", "app: {middlewars: [lan], "),
+        ("headers: {stsSeconds: 1}", "basicAuth: {usersFile: /missing}"),
+        ("headers: {stsSeconds: 1}", "basicAuth: null"),
+        ("stsSeconds: 1", "stsSeconds: 1, basicAuth: {users: ['a:b']}"),
+    ] {
+        check(&[], &[edit], Closed);
+    }
+}
+
+#[test]
+fn valid_change_of_access_beside_a_typo_is_not_rolled_back() {
+    for typo in ROUTER_TYPOS {
+        check(&[], &[ADD_GUARD, typo], Closed);
+        check(&[], &[("[all]", "[all, bot]"), typo], Closed);
+    }
+    check(&[], &[("[sts]", "[sts, lan], colour: red")], Closed);
+    check(&[], &[("app: {", "app: {middlewares: [lan], "), ("url:", "ulr:")], Closed);
+    check(&[], &[ADD_MTLS, ("sniStrict", "sniStrikt")], Closed);
+    check(&[ADD_GUARD], &[("`a`)", "`a`) || Host(`b`)"), SERVICE_TYPO], Closed);
+    check(&[], &[("`a`)", "`a`) && ClientIP(`::1`)"), SERVICE_TYPO], Closed);
+    check(&[], &[("`a`)", "`a`) && !Path(`/admin`)"), SERVICE_TYPO], Closed);
+    check(&[], &[("[web]", "[office]"), SERVICE_TYPO], Dropped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_guard_admits_no_one_after_its_grace_period() {
+    let whole = Nodes::start(&[ADD_GUARD, ADD_MTLS]).text;
+    for (edit, expected) in [
+        (DELETE_GUARD, Closed),
+        (("\ntls:", "\n#"), Closed),
+        ((&whole, ""), Closed),
+        (("    sts:", "    #"), Served),
+    ] {
+        let mut nodes = Nodes::start(&[ADD_GUARD, ADD_MTLS]);
+        for expected in [Served, Served, expected, expected] {
+            let is_first = nodes.text == whole;
+            nodes.edit(is_first.then_some(edit).as_slice(), expected);
+            tokio::time::advance(Duration::from_secs(3)).await;
+        }
+        assert_eq!(nodes.control.as_ref().and_then(EvaluatedConfig::expires_at), None);
+        nodes.restart(expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_move_of_a_guard_gets_a_grace_period_but_a_restart_does_not() {
+    let mut nodes = Nodes::start(&[ADD_GUARD]);
+    nodes.edit(&[DELETE_GUARD], Served).edit(&[("    #", "    lan:")], Served);
+    tokio::time::advance(Duration::from_secs(60)).await;
+    nodes.edit(&[DELETE_GUARD], Served).restart(Closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_ca_file_closes_the_router_until_it_returns() {
+    let directory = TempDir::new("client-ca");
+    let file = testkit::certificates::TestPki::new(&directory.0).ca_path("ca").expect("a CA");
+    let verify = format!("RequireAndVerifyClientCert, caFiles: [{file:?}]");
+    let mut nodes = Nodes::start(&[ADD_MTLS, ("RequireAnyClientCert", &verify)]);
+    std::fs::rename(&file, directory.join("moved")).expect("a file");
+    nodes.edit(&[], Served);
+    tokio::time::advance(Duration::from_secs(6)).await;
+    nodes.edit(&[], Closed).edit(&[], Closed);
+    std::fs::rename(directory.join("moved"), &file).expect("a file");
+    nodes.edit(&[], Served);
+}
+
+#[test]
+fn fallback_takes_over_only_behind_the_same_client_certificate() {
+    for (options, expected) in [("default", Dropped), ("o", Closed)] {
+        let text = SITE.replace(
+            "options: o}, service: app}",
+            &format!(
+                "}}, service: stopped@docker}}\n    \
+             page: {{rule: Host(`*.test`), priority: 1, tls: {{options: {options}}}, service: app}}"
+            ),
+        );
+        let mtls = "{default: {clientAuth: {clientAuthType: RequireAnyClientCert}}, o: {";
+        Nodes { text, ..Nodes::default() }.edit(&[("`a`", "`a.test`"), ("{o: {", mtls)], expected);
+    }
+}
+
+#[test]
+fn tcp_service_without_a_valid_address_keeps_its_servers_and_its_finding() {
+    let mut nodes = Nodes::start(&[(
+        "\ntls:",
+        "\ntcp:
+  routers: {db: {rule: HostSNI(`*`), entryPoints: [office], service: db}}
+  services: {db: {loadBalancer: {servers: [{address: 'db:5432'}]}}}\ntls:",
+    )]);
+    nodes.edit(&[("5432", "543o")], Served).restart(Served).edit(&[ADD_GUARD], Served);
+    let control = nodes.control.expect("a run");
+    let balancer = control.configuration().tcp.services["db@file"].load_balancer.as_ref();
+    assert_eq!(balancer.expect("a load balancer").servers[0].address, "db:5432");
+    assert_eq!(control.diagnostics[0].code, "invalid-server-url");
+}
