@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::static_config::is_docker_provider;
+use config::decode_dynamic::ConfigObjectKind as Kind;
 
 use super::access_rules::is_implicit;
 use super::checkout::{Divergence, Order};
 use super::commit::Commit;
 use super::output::{
-    FILE_PROVIDER, ProviderOutput, SourceKind, is_derived, is_shared, split_object_key,
+    FILE_PROVIDER, ProviderOutput, SourceKind, is_derived, is_shared, object_kind, split_object_key,
 };
 
 impl Commit<'_> {
@@ -20,7 +20,7 @@ impl Commit<'_> {
         let lacking = divergences.keys().filter(|key| self.may_lack(key));
         let mut abstentions: BTreeSet<&str> = lacking.map(|key| split_object_key(key).0).collect();
         let lacks_routes = !self.output.borrowed_providers.is_empty()
-            || abstentions.iter().any(|provider| !RESOLVER_PROVIDERS.contains(provider));
+            || abstentions.iter().any(|provider| SourceKind::of(provider) != SourceKind::Resolver);
         abstentions.extend(self.output.failing_providers.iter().map(String::as_str));
         let last_missed = self.last_missed_revisions();
         // A file wins whole. A certificate that it lists is a file of its own.
@@ -73,14 +73,14 @@ impl Commit<'_> {
             SourceKind::Deployed => is_pending && own.received_in >= last_missed.or(Some(0)),
             // Until its next poll, this node may lag behind one that has just stopped.
             SourceKind::Catalog => is_pending || is_configured && !self.may_open_access(key),
-            SourceKind::Local => is_pending,
+            SourceKind::Engine | SourceKind::Resolver | SourceKind::Local => is_pending,
         }
     }
 
     fn may_open_access(&self, key: &str) -> bool {
-        let section = split_object_key(key).1;
         let is_protected = self.head.get(key).and_then(|entry| entry.is_protected());
-        section.ends_with(".middlewares") || section == "tls.options" || is_protected == Some(true)
+        matches!(object_kind(key), Some(Kind::Middleware | Kind::TcpMiddleware | Kind::TlsOptions))
+            || is_protected == Some(true)
     }
 
     pub(super) fn is_contradicted(&self, key: &str, value: u64) -> bool {
@@ -104,7 +104,7 @@ impl Commit<'_> {
         // An engine without containers is normal: the objects were those of another engine.
         let is_empty_first_read = self.is_initial(key)
             && !self.output.populated_providers.contains(provider)
-            && !is_docker_provider(provider);
+            && SourceKind::of(provider) != SourceKind::Engine;
         let files = &self.output.files;
         let lacks_source = match provider {
             FILE_PROVIDER => self.head_file(key).is_some_and(|file| {
@@ -119,9 +119,6 @@ impl Commit<'_> {
     /// Returns `true` if this node lacks an object that the routers of any provider may need: a
     /// certificate from a resolver, a referenced file, or default TLS settings.
     pub(super) fn is_dependent_loss(&self, key: &str) -> bool {
-        self.is_loss(key)
-            && (RESOLVER_PROVIDERS.contains(&split_object_key(key).0) || is_shared(key))
+        self.is_loss(key) && (SourceKind::of_key(key) == SourceKind::Resolver || is_shared(key))
     }
 }
-
-const RESOLVER_PROVIDERS: [&str; 2] = ["acme", "local-ca"];

@@ -6,15 +6,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use config::static_config::is_docker_provider;
-
 use super::access_rules::is_weaker;
 use super::checkout::{Checkout, Divergence, Order};
 use super::output::{
     FILE_PROVIDER, FileId, ProviderOutput, SourceKind, digest_key, is_deployed, is_derived,
     split_object_key,
 };
-use super::tree::{ConfigObject, Entry, HISTORY_MAX, Lineage, Revision, fingerprint};
+use super::tree::{CommitId, ConfigObject, Entry, HISTORY_MAX, Lineage, Revision, fingerprint};
 use super::vote::Vote;
 
 /// A commit in preparation.
@@ -102,7 +100,7 @@ impl<'a> Commit<'a> {
                         && self.has_changed(provider)
                         && !self.before.digests.contains_key(provider)
                 }
-                SourceKind::Local => false,
+                SourceKind::Engine | SourceKind::Resolver | SourceKind::Local => false,
             }
     }
 
@@ -150,7 +148,7 @@ impl<'a> Commit<'a> {
             }
         } else if self.is_delivered_again(key) && !self.lags(provider) {
             self.hold(key, received);
-        } else if is_docker_provider(provider)
+        } else if SourceKind::of(provider) == SourceKind::Engine
             && entry.is_none_or(|entry| entry.object.is_none())
             && !self.output.failing_providers.contains(provider)
         {
@@ -186,8 +184,7 @@ impl<'a> Commit<'a> {
                 FILE_PROVIDER => has_lost_files,
                 _ => self.output.failing_providers.contains(provider),
             };
-            if is_unreliable && SourceKind::of(provider) != SourceKind::Local && self.may_lack(key)
-            {
+            if is_unreliable && SourceKind::of(provider).is_common() && self.may_lack(key) {
                 waiting.insert(provider);
                 lacks_routes = true;
             }
@@ -248,7 +245,7 @@ impl<'a> Commit<'a> {
     fn is_delivered_again(&self, key: &str) -> bool {
         let provider = split_object_key(key).0;
         if provider != FILE_PROVIDER || is_derived(key) {
-            return SourceKind::of(provider) != SourceKind::Local && self.has_changed(provider);
+            return SourceKind::of(provider).is_common() && self.has_changed(provider);
         }
         let known = self.file_of(key).zip(self.before.file_versions.as_ref());
         known.is_some_and(|(file, old)| old.get(&file) != self.output.files.versions.get(&file))
@@ -294,7 +291,7 @@ impl<'a> Commit<'a> {
     /// Returns the file that the head's version of an object came from.
     pub(super) fn head_file(&self, key: &str) -> Option<FileId> {
         let entry = self.head.get(key).filter(|_| split_object_key(key).0 == FILE_PROVIDER)?;
-        FileId::new(entry.lineage.commit as u32)
+        entry.lineage.commit.file()
     }
 
     pub(super) fn own(&self, key: &str) -> Option<&'a ConfigObject> {
@@ -341,7 +338,7 @@ impl<'a> Commit<'a> {
             let lineage = Lineage {
                 version: version + 1,
                 revision: header.number,
-                commit: (commit << 32) | u64::from(file.map_or(0, FileId::get)),
+                commit: CommitId::new(commit, file),
                 is_tentative: false,
                 history,
             };

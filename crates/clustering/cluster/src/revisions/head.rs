@@ -41,9 +41,9 @@ pub(crate) struct Head {
     relayed_votes: RecentVotes<String, Vote>,
 }
 
-struct Writer {
-    head: Revision,
-    checkout: Checkout,
+pub(super) struct Writer {
+    pub(super) head: Revision,
+    pub(super) checkout: Checkout,
     output: Option<Arc<ProviderOutput>>,
     stored_rules: Arc<StoredRules>,
     file: LogFile,
@@ -99,16 +99,7 @@ impl Head {
         let file = LogFile::new(data_dir, "head");
         let new = || (Revision::default(), Checkout { is_migrated, ..Checkout::default() });
         let (head, checkout) = is_used.then(|| file.load()).flatten().unwrap_or_else(new);
-        let writer = Writer {
-            head: head.clone(),
-            checkout,
-            output: None,
-            stored_rules: Arc::default(),
-            file,
-            contested_since: None,
-            is_starting: true,
-            stopped_peers: BTreeSet::new(),
-        };
+        let writer = Writer::new(head.clone(), checkout, file);
         let access_rules = watch::Sender::new(writer.checkout.unconfirmed_access_rules(&head));
         let view = View { head, announcement: writer.announcement(&[]), ..View::default() };
         Self {
@@ -149,8 +140,27 @@ impl Head {
 }
 
 impl Writer {
+    pub(super) fn new(head: Revision, checkout: Checkout, file: LogFile) -> Self {
+        Self {
+            head,
+            checkout,
+            output: None,
+            stored_rules: Arc::default(),
+            file,
+            contested_since: None,
+            is_starting: true,
+            stopped_peers: BTreeSet::new(),
+        }
+    }
+
     /// Returns `true` if the output has been committed.
-    fn apply(&mut self, update: Update, peers: &[Vote], is_alone: bool) -> bool {
+    pub(super) fn apply(
+        &mut self,
+        update: Update,
+        peers: &[Vote],
+        is_alone: bool,
+        now: Instant,
+    ) -> bool {
         let is_overwrite = matches!(update, Update::Overwrite);
         let mut may_wait = !is_alone && !is_overwrite;
         match update {
@@ -188,7 +198,7 @@ impl Writer {
         }
         if may_wait
             && commit.is_contested
-            && self.contested_since.get_or_insert_with(Instant::now).elapsed() < CONTESTED_DELAY
+            && now - *self.contested_since.get_or_insert(now) < CONTESTED_DELAY
         {
             return false;
         }
@@ -220,7 +230,7 @@ impl Writer {
         }
     }
 
-    fn announcement(&self, peers: &[Vote]) -> Announcement {
+    pub(super) fn announcement(&self, peers: &[Vote]) -> Announcement {
         let Checkout { divergences, digests, .. } = &self.checkout;
         // Nodes with their own Docker engines are expected to differ.
         let held_back = divergences.keys().filter(|key| {
@@ -269,7 +279,7 @@ pub(super) async fn update(cluster: &Cluster, update: Update) -> bool {
         let peers = votes(&cluster, &writer.stopped_peers);
         let is_alone = peers.is_empty() && cluster.membership.list().len() <= 1;
         let (id, checkout) = (writer.head.id.clone(), writer.checkout.clone());
-        let is_committed = writer.apply(update, &peers, is_alone);
+        let is_committed = writer.apply(update, &peers, is_alone, Instant::now());
         if id != writer.head.id || checkout != writer.checkout || writer.file.error.is_some() {
             writer.file.store(&writer.head, &writer.checkout);
         }

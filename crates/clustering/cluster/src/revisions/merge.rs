@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::access_rules::is_weaker;
-use super::tree::{Digest, Entry, Header, Lineage, Revision};
+use super::tree::{CommitId, Digest, Entry, Header, Lineage, Revision};
 
 impl Revision {
     /// Returns `true` if the two have a common ancestor. The empty revision is that of all.
@@ -124,7 +124,7 @@ pub(super) fn supersede(trunk: &Entry, other: &Entry, header: &Header) -> Arc<En
 }
 
 /// The side with more changes to the object wins, then a router with access control.
-pub(super) fn rank(entry: &Entry) -> (u64, bool, u64, Digest) {
+pub(super) fn rank(entry: &Entry) -> (u64, bool, CommitId, Digest) {
     (entry.lineage.version, entry.is_protected() == Some(true), entry.lineage.commit, entry.digest)
 }
 

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::num::NonZeroU32;
 
+use config::decode_dynamic::ConfigObjectKind;
 use config::static_config::is_docker_provider;
+use config::wire_format::section_path;
 use serde_json::Value;
 use twox_hash::XxHash64;
 
@@ -68,7 +70,11 @@ pub enum SourceKind {
     Deployed,
     /// All nodes query the present state of one service.
     Catalog,
-    /// The node's own Docker engine, certificates or static configuration.
+    /// Docker. Other nodes may watch other engines.
+    Engine,
+    /// The certificates that the node has for its routers.
+    Resolver,
+    /// The node's static configuration, and other state of its own.
     Local,
 }
 
@@ -76,10 +82,16 @@ impl SourceKind {
     pub fn of(provider: &str) -> Self {
         match provider {
             FILE_PROVIDER | "http" | "rest" => Self::Deployed,
-            "acme" | "local-ca" | "ocsp" | "tailscale" | ProviderOutput::INTERNAL => Self::Local,
-            _ if is_docker_provider(provider) => Self::Local,
+            "acme" | LOCAL_CA_PROVIDER => Self::Resolver,
+            "ocsp" | "tailscale" | ProviderOutput::INTERNAL => Self::Local,
+            _ if is_docker_provider(provider) => Self::Engine,
             _ => Self::Catalog,
         }
+    }
+
+    /// Returns `true` if all nodes are expected to get the same input.
+    pub(super) fn is_common(self) -> bool {
+        matches!(self, Self::Deployed | Self::Catalog)
     }
 
     pub(super) fn of_key(key: &str) -> Self {
@@ -137,6 +149,12 @@ pub fn split_object_key(key: &str) -> (&str, &str, &str) {
     (provider, section, name)
 }
 
+/// Returns `None` for keys that are no part of the dynamic configuration.
+pub(super) fn object_kind(key: &str) -> Option<ConfigObjectKind> {
+    let section: [&str; 2] = split_object_key(key).1.split_once('.')?.into();
+    ConfigObjectKind::ALL.into_iter().find(|kind| section_path(*kind) == section)
+}
+
 pub(super) fn digest_key(provider: &str) -> String {
     format!("{provider}/{}/", ProviderOutput::DIGEST_SECTION)
 }
@@ -164,3 +182,4 @@ pub(super) fn describe(key: &str) -> String {
 }
 
 pub(super) const FILE_PROVIDER: &str = "file";
+pub(super) const LOCAL_CA_PROVIDER: &str = "local-ca";

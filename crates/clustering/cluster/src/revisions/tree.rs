@@ -8,6 +8,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
 
+use super::output::FileId;
+
 pub(super) type Digest = [u8; 32];
 
 /// The content of a router, certificate, file or other object.
@@ -50,13 +52,27 @@ pub(super) struct Lineage {
     pub(super) version: u64,
     /// The number of the revision that wrote it.
     pub(super) revision: u64,
-    /// The upper half is equal for all objects of a commit, so that ties go to the same side. The
-    /// lower half identifies the object's file, or is 0. Earlier releases fill it with a hash.
-    pub(super) commit: u64,
+    pub(super) commit: CommitId,
     /// Whether a graft added it. Only earlier releases read this.
     pub(super) is_tentative: bool,
     /// The version and fingerprint of earlier values, the oldest first.
     pub(super) history: Vec<(u64, u64)>,
+}
+
+/// The upper half is equal for all objects of a commit, so that ties go to the same side. The lower
+/// half identifies the object's file, or is 0. Earlier releases fill it with a hash.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct CommitId(u64);
+
+impl CommitId {
+    pub(super) fn new(output_hash: u64, file: Option<FileId>) -> Self {
+        Self((output_hash << 32) | u64::from(file.map_or(0, FileId::get)))
+    }
+
+    pub(super) fn file(self) -> Option<FileId> {
+        FileId::new(self.0 as u32)
+    }
 }
 
 impl Entry {
