@@ -144,6 +144,7 @@ fn simulated_tls_info(parsed: &ParsedRequest<'_>, options_name: Arc<str>) -> Tls
         cipher: "TLS_AES_128_GCM_SHA256",
         peer_certificates: Vec::new().into(),
         client_subject: None,
+        client_auth: Default::default(),
     }
 }
 

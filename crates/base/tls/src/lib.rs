@@ -77,8 +77,8 @@ pub use ocsp::{OcspError, OcspResponse, OcspStatus};
 pub use on_demand::{OnDemandCertificates, OnDemandLookupOutcome};
 pub use rsa_size::RsaSizeError;
 pub use server::{
-    HandshakeRejection, ServedCertificate, ServerConfigSelection, ServerConfigs, ServerSettings,
-    build_server_config,
+    ClientPolicy, HandshakeRejection, ServedCertificate, ServerConfigSelection, ServerConfigs,
+    ServerSettings, build_server_config,
 };
 pub use session::{SessionInfo, session_info};
 pub use session_tickets::{set_ticket_seeds, shared_ticket_seed, shared_ticket_seeds};

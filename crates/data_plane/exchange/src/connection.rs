@@ -1,7 +1,7 @@
 //! Metadata of a client connection.
 
 use std::any::Any;
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -49,6 +49,25 @@ pub struct TlsInfo {
     pub peer_certificates: Arc<[Vec<u8>]>,
     /// The subject of the client certificate, in Go's distinguished name format.
     pub client_subject: Option<Arc<str>>,
+    pub client_auth: ClientAuthState,
+}
+
+/// The result of the last check of a connection against its TLS options.
+#[derive(Clone, Debug, Default)]
+pub struct ClientAuthState {
+    /// Identifies the version of the options that has admitted the client.
+    pub policy_id: Cell<u64>,
+    /// The generation of the last snapshot that has admitted the client.
+    pub generation: Cell<u64>,
+    /// Whether later options have rejected the client. That is final for the connection.
+    pub is_revoked: Cell<bool>,
+}
+
+impl ClientAuthState {
+    /// Creates the state after a handshake.
+    pub fn new(policy_id: u64) -> Self {
+        Self { policy_id: Cell::new(policy_id), ..Self::default() }
+    }
 }
 
 impl ClientConnectionInfo {
@@ -112,6 +131,12 @@ impl ClientConnectionInfo {
     /// request.
     pub fn has_connection_auth(&self) -> bool {
         self.pinned_upstreams.get().is_some()
+    }
+
+    /// Returns `true` if the connection must close, because its TLS options no longer admit it.
+    #[inline]
+    pub fn is_revoked(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.client_auth.is_revoked.get())
     }
 
     /// Returns `true` if the connection uses TLS.

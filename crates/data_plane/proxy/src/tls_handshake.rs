@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ::exchange::TlsInfo;
+use ::exchange::{ClientAuthState, TlsInfo};
 use bytes::{Bytes, BytesMut};
 use rustls::ServerConfig;
 use tls::Certificate;
@@ -49,8 +49,10 @@ pub(crate) async fn handshake(
         };
         (selected, allows_http3)
     };
-    let (name, config) = match selected {
-        tls::ServerConfigSelection::Options { name, config } => (name, config),
+    let (name, config, policy_id) = match selected {
+        tls::ServerConfigSelection::Options { name, config, policy_id } => {
+            (name, config, policy_id)
+        }
         tls::ServerConfigSelection::Refused(rejection) => {
             reject_handshake(wire, rejection).await;
             return None;
@@ -71,6 +73,7 @@ pub(crate) async fn handshake(
         cipher: session.cipher,
         peer_certificates: session.peer_certificates,
         client_subject: session.client_subject,
+        client_auth: ClientAuthState::new(policy_id),
     };
     let wire = BufferedSocket::new(Socket::Accepted(Box::new(stream)), BytesMut::new());
     Some(TlsConnection { socket: wire, info, is_http2, allows_http3 })

@@ -211,6 +211,7 @@ tls: {options: {default: {}, strict@x: {minVersion: VersionTLS13}}}
             cipher: "",
             peer_certificates: Arc::default(),
             client_subject: None,
+            client_auth: Default::default(),
         };
         let address = ([127, 0, 0, 1], 1).into();
         let connection = ClientConnectionInfo::new(address, address, "web".into(), Some(tls));

@@ -278,8 +278,14 @@ fn a_changed_revocation_list_applies_and_the_log_names_the_cause() {
     });
     let status = || shop.begin(asked.clone()).end()["answers"][0]["status"].clone();
     assert_eq!(status(), 200);
+    let mut paused = asked.clone();
+    paused["steps"] = json!([{"path": "/hello"}, {"pause": true}, {"path": "/hello"}]);
+    let mut open = shop.begin(paused);
+    open.wait_for_pause();
     revoke(&[LEAF_SERIAL]);
     eventually("a refusal", || status().is_null());
+    open.go_on();
+    assert_eq!(open.end()["answers"][2]["status"], 421);
     eventually("its cause", || shop.site.log().contains("or one of its CAs is revoked"));
 }
 

@@ -24,6 +24,7 @@ mod catalog_providers;
 mod check_findings;
 mod check_input_files;
 mod cli;
+mod client_revocation;
 mod cluster;
 mod cluster_store;
 mod cluster_store_faults;

@@ -29,6 +29,7 @@ pub(crate) fn exchange(method: &str, url: &str) -> Exchange {
         cipher: "TLS13_AES_128_GCM_SHA256",
         peer_certificates: Vec::new().into(),
         client_subject: None,
+        client_auth: Default::default(),
     });
     let connection = ClientConnectionInfo::new(
         "192.0.2.7:4711".parse().expect("valid address"),

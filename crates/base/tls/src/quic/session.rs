@@ -22,6 +22,8 @@ pub struct QuicHandshakeData {
     pub session: crate::SessionInfo,
     /// The name of the TLS options, for the 421 check.
     pub options_name: Arc<str>,
+    /// The [`crate::ClientPolicy::id`] that the handshake enforces.
+    pub policy_id: u64,
 }
 
 pub(super) struct Session {
@@ -35,6 +37,7 @@ enum State {
     Begun {
         connection: Box<ServerConnection>,
         options_name: Arc<str>,
+        policy_id: u64,
         next_secrets: Option<Secrets>,
     },
 }
@@ -62,8 +65,8 @@ impl Session {
         let Some(read) = read.map_err(|_| alert_error(AlertDescription::DecodeError))? else {
             return Ok(());
         };
-        let (name, config) = match self.acceptor.select(read.server_name.as_deref()) {
-            ServerConfigSelection::Options { name, config } => (name, config),
+        let (name, config, policy_id) = match self.acceptor.select(read.server_name.as_deref()) {
+            ServerConfigSelection::Options { name, config, policy_id } => (name, config, policy_id),
             ServerConfigSelection::Refused(refusal) => {
                 return Err(alert_error(match refusal {
                     HandshakeRejection::BrokenOptions => AlertDescription::InternalError,
@@ -79,6 +82,7 @@ impl Session {
         self.state = State::Begun {
             connection: Box::new(connection),
             options_name: name,
+            policy_id,
             next_secrets: None,
         };
         self.advance_handshake(&hello)
@@ -110,9 +114,15 @@ impl crypto::Session for Session {
 
     /// Available as soon as the ClientHello is processed.
     fn handshake_data(&self) -> Option<Box<dyn Any>> {
-        let State::Begun { connection, options_name, .. } = &self.state else { return None };
+        let State::Begun { connection, options_name, policy_id, .. } = &self.state else {
+            return None;
+        };
         let session = build_session_info(connection, connection.server_name());
-        Some(Box::new(QuicHandshakeData { session, options_name: Arc::clone(options_name) }))
+        Some(Box::new(QuicHandshakeData {
+            session,
+            options_name: Arc::clone(options_name),
+            policy_id: *policy_id,
+        }))
     }
 
     /// The peer identity is part of the handshake data.

@@ -19,6 +19,7 @@ use crate::{
 };
 
 use super::client_auth;
+use super::client_policy::ClientPolicy;
 use super::resolver::SniCertResolver;
 
 /// The rustls configurations for all TLS options of one configuration. Immutable.
@@ -35,6 +36,7 @@ pub(super) struct CompiledOptions {
     /// The configuration for QUIC. `None` if the options disable TLS 1.3, which QUIC requires.
     pub(super) quic: Option<Arc<ServerConfig>>,
     pub(super) certificates: Arc<CertificateStore>,
+    pub(super) client_policy: ClientPolicy,
     /// The inputs, for change detection.
     inputs: BuildInputs,
     revocation_lists: Arc<RevocationLists>,
@@ -182,13 +184,14 @@ impl CompiledOptions {
             return Ok((previous.with_certificates(certificates), kept_for));
         }
         let revocation_lists = Arc::new(RevocationLists::new(&lists, &inputs.client_cas)?);
-        let (config, warnings) =
+        let (config, client_policy, warnings) =
             build_config(&inputs, &revocation_lists, Arc::clone(certificates))?;
         let options = Self {
             name: name.into(),
             quic: quic_config(settings, &config),
             config: Arc::new(config),
             certificates: Arc::clone(certificates),
+            client_policy,
             inputs,
             revocation_lists,
             warnings,
@@ -215,6 +218,7 @@ impl CompiledOptions {
             config,
             quic,
             certificates: Arc::clone(certificates),
+            client_policy: self.client_policy.clone(),
             inputs: self.inputs.clone(),
             revocation_lists: Arc::clone(&self.revocation_lists),
             warnings: self.warnings.clone(),
@@ -230,7 +234,7 @@ fn build_config(
     inputs: &BuildInputs,
     revocation: &Arc<RevocationLists>,
     certificates: Arc<CertificateStore>,
-) -> Result<(ServerConfig, Vec<String>), Error> {
+) -> Result<(ServerConfig, ClientPolicy, Vec<String>), Error> {
     let BuildInputs { settings: options, client_cas, revocation_digests, alpn } = inputs;
     let mut warnings = Vec::new();
     let wanted = AlgorithmSettings {
@@ -246,7 +250,7 @@ fn build_config(
         SniCertResolver { certificates, is_sni_strict: options.sni_strict, ip_certificate: None };
     let mut config = ServerConfig::builder_with_provider(algorithms.provider)
         .with_protocol_versions(&algorithms.versions)?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::clone(&verifier))
         .with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = options
         .alpn_protocols
@@ -263,7 +267,7 @@ fn build_config(
         let terms = ticket_key_context(options, client_cas, revocation_digests);
         config.ticketer = session_tickets::build_ticketer(terms, revocation.earliest_expiry())?;
     }
-    Ok((config, warnings))
+    Ok((config, ClientPolicy::new(verifier), warnings))
 }
 
 /// Returns the context for ticket key derivation, which is the same on all nodes of a cluster. It

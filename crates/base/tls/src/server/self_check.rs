@@ -18,7 +18,7 @@ impl ServerSettings {
     /// The reason why the handshake failed.
     pub fn check_handshake(&self, hostname: &str) -> Result<(Arc<str>, SessionInfo), String> {
         let (name, config) = match self.select(Some(hostname), None) {
-            ServerConfigSelection::Options { name, config } => (name, config),
+            ServerConfigSelection::Options { name, config, .. } => (name, config),
             ServerConfigSelection::Refused(HandshakeRejection::UnrecognizedName) => {
                 return Err("`sniStrict` is set, and no certificate matches".to_owned());
             }

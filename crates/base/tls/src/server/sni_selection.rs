@@ -11,6 +11,7 @@ use rustls::sign::CertifiedKey;
 use crate::Certificate;
 use crate::host_map::{HostMap, canonical_name};
 
+use super::client_policy::ClientPolicy;
 use super::options::{CompiledOptions, ServerConfigs};
 use super::resolver::SniCertResolver;
 
@@ -29,6 +30,8 @@ pub enum ServerConfigSelection {
         /// The name of the TLS options, for the 421 check.
         name: Arc<str>,
         config: Arc<ServerConfig>,
+        /// The [`ClientPolicy::id`] that the handshake enforces.
+        policy_id: u64,
     },
     Refused(HandshakeRejection),
 }
@@ -195,6 +198,19 @@ impl ServerSettings {
         options.verifies_all_clients().then_some(&options.name)
     }
 
+    /// Returns the policy for an open connection, or `None` if a new one would not get the options
+    /// `options_name`.
+    pub fn client_policy(
+        &self,
+        server_name: Option<&str>,
+        options_name: &str,
+    ) -> Option<&ClientPolicy> {
+        let name = server_name.map(canonical_name);
+        let options =
+            self.options_by_host.find(name.as_deref()).unwrap_or(&self.default_options).as_ref()?;
+        (*options.name == *options_name).then_some(&options.client_policy)
+    }
+
     /// Returns `true` if there is a TLS-ALPN-01 challenge certificate for `server_name`.
     pub fn has_challenge_certificate(&self, server_name: &str) -> bool {
         let name = canonical_name(server_name);
@@ -251,7 +267,11 @@ impl CompiledOptions {
             Some(key) => self.config_with_ip_certificate(config, key),
             None => Arc::clone(config),
         };
-        ServerConfigSelection::Options { name: Arc::clone(&self.name), config }
+        ServerConfigSelection::Options {
+            name: Arc::clone(&self.name),
+            config,
+            policy_id: self.client_policy.id(),
+        }
     }
 
     /// Allocates per connection: a few hundred nanoseconds before a full handshake, and only for

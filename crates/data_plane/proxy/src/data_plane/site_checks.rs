@@ -51,6 +51,7 @@ impl DataPlane {
                 cipher,
                 peer_certificates,
                 client_subject,
+                client_auth: Default::default(),
             });
         }
         let (reply, report) = oneshot::channel();

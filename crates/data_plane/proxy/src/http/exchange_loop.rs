@@ -27,7 +27,7 @@ use crate::http::local_responses::{
 use crate::http::request_origin::Downstream;
 use crate::http::response_phases::RetryAction;
 use crate::http::subrequest::Subrequests;
-use crate::http::{failover_and_mirroring, local_responses};
+use crate::http::{client_auth, failover_and_mirroring, local_responses};
 use crate::observe::{self, SERVICE_PREFIX, ServiceCall, spans};
 use crate::on_demand_tls;
 use crate::overload::admission::{admit_request, try_admit_request};
@@ -66,6 +66,10 @@ pub(crate) async fn run(
         exchange.subrequest_client = Subrequests::with_trace(worker, parent_span, is_unobserved);
     } else if is_unobserved {
         exchange.subrequest_client = worker.unobserved_subrequest_client();
+    }
+    if !client_auth::is_admitted(snapshot, connection) {
+        let (response, reason) = local_responses::misdirected();
+        return respond_locally(exchange, response, reason);
     }
     if let Some((response, reason)) = route_rejection(snapshot, route, exchange) {
         respond_locally(exchange, response, reason);

@@ -67,7 +67,7 @@ pub(crate) fn unrouted_response(
 }
 
 /// Returns a 421, so that the client retries on a new connection for the host (RFC 9110, 15.5.20).
-fn misdirected() -> (Response, ReasonCode) {
+pub(super) fn misdirected() -> (Response, ReasonCode) {
     let status = StatusCode::MISDIRECTED_REQUEST;
     (Response::error(status, ::exchange::status_text(status)), ReasonCode::MisdirectedRequest)
 }

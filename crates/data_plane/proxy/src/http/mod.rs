@@ -9,6 +9,7 @@ mod background_requests;
 pub(crate) mod bandwidth;
 pub(crate) mod chain;
 pub(crate) mod client_address;
+mod client_auth;
 pub(crate) mod client_connection_state;
 pub(crate) mod exchange_client;
 pub(crate) mod exchange_loop;

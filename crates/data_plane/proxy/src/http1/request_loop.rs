@@ -391,6 +391,7 @@ impl Session {
     fn may_keep_alive(&self, number: u64) -> bool {
         let settings = &self.settings;
         !self.worker.is_draining()
+            && !self.connection.is_revoked()
             && !self.client.transfer_stats.is_refused.get()
             && settings.http.keep_alive_requests_max.is_none_or(|max| number < max)
             && settings

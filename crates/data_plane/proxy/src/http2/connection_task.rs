@@ -242,6 +242,7 @@ impl ConnectionTask {
                 self.close(Http2ErrorCode::NoError);
             }
         } else if session.worker.is_draining()
+            || session.connection.is_revoked()
             || session.open_streams.should_shut_down(&session.settings.http, blocked_since, now)
         {
             session.open_streams.mark_goaway_sent(now);

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::exchange::{ClientConnectionInfo, TlsInfo};
+use ::exchange::{ClientAuthState, ClientConnectionInfo, TlsInfo};
 use bytes::Bytes;
 use codec::ResponsePriority;
 use codec::http3::{Http3ErrorCode, Http3ProtocolError, Http3RequestPart};
@@ -92,7 +92,7 @@ impl Session {
         port: u16,
     ) -> Option<Rc<Self>> {
         let handshake = transport.with_quic(|quic| quic.crypto_session().handshake_data())?;
-        let QuicHandshakeData { session, options_name } = *handshake.downcast().ok()?;
+        let QuicHandshakeData { session, options_name, policy_id } = *handshake.downcast().ok()?;
         let tls = TlsInfo {
             server_name: session.server_name,
             options_name,
@@ -100,6 +100,7 @@ impl Session {
             cipher: session.cipher,
             peer_certificates: session.peer_certificates,
             client_subject: session.client_subject,
+            client_auth: ClientAuthState::new(policy_id),
         };
         let settings = entry_point.settings.load_full();
         let local = transport.with_quic(|quic| quic.local_ip());
@@ -390,6 +391,7 @@ impl Session {
             return self.close(code, now);
         }
         if self.worker.is_draining()
+            || self.connection.is_revoked()
             || self.open_streams.should_shut_down(&self.settings.http, None, now)
         {
             self.request_shutdown();

@@ -202,6 +202,7 @@ mod tests {
         connection.tls = Some(TlsInfo {
             peer_certificates: vec![certificate.der().to_vec()].into(),
             client_subject: Some("CN=ann".into()),
+            client_auth: Default::default(),
             ..tls
         });
         (exchange, certificate.pem())
