@@ -17,6 +17,7 @@ pub(crate) fn new_exchange(connection: &Rc<ClientConnectionInfo>, request: Reque
         response: Response::default(),
         failure: None,
         retry_budget: None,
+        guard_count: 0,
         subrequest_client: Rc::new(NoUpstreams),
         started_at: Instant::now(),
         record: Box::default(),

@@ -59,6 +59,8 @@ pub enum UncacheableReason {
     Forbidden,
     /// The request is authenticated, and the response is not marked as shareable.
     Personal,
+    /// The request has reached access control behind the cache, which a hit would bypass.
+    Guarded,
     /// The response sets a cookie.
     Cookie,
     /// The response varies on something that cannot be matched, such as `Vary: *`.

@@ -68,8 +68,8 @@ pub use self::file_kind::FileKind;
 pub use self::ip_ranges::IpRanges;
 pub use self::middleware::{
     AsyncMiddleware, CapacityLimitedService, HandoverState, LocalFuture, Middleware,
-    MiddlewareFlow, MiddlewarePhases, ReplicatedState, ResponseWithBackgroundRequest, Stage,
-    StageState, ready,
+    MiddlewareFlow, MiddlewarePhases, ReplicatedState, ResponseCache,
+    ResponseWithBackgroundRequest, Stage, StageState, ready,
 };
 pub use self::middleware_factory::{
     BuiltMiddleware, ChainOwner, DedicatedUpstream, MakeReloadableSource, MakeSharedState,
@@ -113,6 +113,8 @@ pub struct Exchange {
     pub failure: Option<ProxyError>,
     /// The retry budget of the service that handled the request.
     pub retry_budget: Option<std::sync::Arc<dyn RetryLimit>>,
+    /// The number of guards that the request has reached. A cache compares it between its phases.
+    pub guard_count: u32,
     /// Lets middlewares send subrequests to other services.
     pub subrequest_client: Rc<dyn SubrequestClient>,
     /// When the request's head was complete.

@@ -120,6 +120,11 @@ pub trait CapacityLimitedService: Send + Sync {
 
 /// An asynchronous middleware, for subrequests or body reads.
 pub trait AsyncMiddleware: Send + Sync {
+    /// Returns this middleware as a cache, if it is one.
+    fn as_cache(&self) -> Option<&dyn ResponseCache> {
+        None
+    }
+
     /// Checks that the service it needs works, for a site check that bypasses this
     /// middleware. Uses no user's credentials.
     fn check_auth_service<'a>(
@@ -167,6 +172,12 @@ pub trait AsyncMiddleware: Send + Sync {
     }
 }
 
+/// A middleware that serves one client's response to others.
+pub trait ResponseCache {
+    /// Returns the same cache with a separate set of responses for each `id`.
+    fn partition(&self, id: u64) -> Arc<dyn AsyncMiddleware>;
+}
+
 /// A limit shared across nodes. Each node has the full limit and deducts what the others allowed.
 pub trait ReplicatedState: Send + Sync {
     /// Takes the per-source counts allowed locally since the last call. Counting starts with the
@@ -197,12 +208,14 @@ pub enum Stage {
         name: Arc<str>,
         kind: &'static str,
         phases: MiddlewarePhases,
+        is_guard: bool,
         middleware: Arc<dyn Middleware>,
     },
     Async {
         name: Arc<str>,
         kind: &'static str,
         phases: MiddlewarePhases,
+        is_guard: bool,
         middleware: Arc<dyn AsyncMiddleware>,
     },
 }
@@ -212,13 +225,25 @@ impl Stage {
     /// `name@provider`.
     pub fn new(name: &Arc<str>, middleware: impl Middleware + 'static) -> Self {
         let phases = middleware.phases();
-        Self::Sync { name: Arc::clone(name), kind: "", phases, middleware: Arc::new(middleware) }
+        Self::Sync {
+            name: Arc::clone(name),
+            kind: "",
+            phases,
+            is_guard: false,
+            middleware: Arc::new(middleware),
+        }
     }
 
     /// Creates a stage from an asynchronous middleware.
     pub fn new_async(name: &Arc<str>, middleware: impl AsyncMiddleware + 'static) -> Self {
         let phases = middleware.phases();
-        Self::Async { name: Arc::clone(name), kind: "", phases, middleware: Arc::new(middleware) }
+        Self::Async {
+            name: Arc::clone(name),
+            kind: "",
+            phases,
+            is_guard: false,
+            middleware: Arc::new(middleware),
+        }
     }
 
     /// Returns the cluster-wide limit, if the middleware is one.
@@ -271,6 +296,23 @@ impl Stage {
         match self {
             Self::Sync { kind, .. } | Self::Async { kind, .. } => kind,
         }
+    }
+
+    /// Returns `true` if the stage admits only known clients.
+    #[inline]
+    pub fn is_guard(&self) -> bool {
+        match self {
+            Self::Sync { is_guard, .. } | Self::Async { is_guard, .. } => *is_guard,
+        }
+    }
+
+    /// Sets whether the stage admits only known clients.
+    #[must_use]
+    pub fn with_guard(mut self, value: bool) -> Self {
+        match &mut self {
+            Self::Sync { is_guard, .. } | Self::Async { is_guard, .. } => *is_guard = value,
+        }
+        self
     }
 
     /// Sets the kind shown in traces.

@@ -293,10 +293,20 @@ impl BuiltMiddleware {
     /// Sets the kind that traces show for the stages.
     #[must_use]
     pub fn with_kind(self, kind: &'static str) -> Self {
+        self.map_stages(move |stage| stage.with_kind(kind))
+    }
+
+    /// Sets whether the stages admit only known clients.
+    #[must_use]
+    pub fn with_guard(self, is_guard: bool) -> Self {
+        self.map_stages(move |stage| stage.with_guard(is_guard))
+    }
+
+    fn map_stages(self, map: impl Fn(Stage) -> Stage + Send + Sync + 'static) -> Self {
         match self {
-            Self::Stage(stage) => Self::Stage(stage.with_kind(kind)),
+            Self::Stage(stage) => Self::Stage(map(stage)),
             Self::PerOwner(constructor) => {
-                Self::PerOwner(Arc::new(move |owner| constructor(owner).with_kind(kind)))
+                Self::PerOwner(Arc::new(move |owner| map(constructor(owner))))
             }
             Self::Chain(names) => Self::Chain(names),
         }

@@ -119,6 +119,8 @@ pub struct NginxService {
     pub upstream_may_cache: Vec<bool>,
     /// The stages of each entry of the option `middlewares`.
     pub middlewares: Vec<Vec<Stage>>,
+    /// Whether the block, its middlewares or its upstreams check access.
+    pub is_guard: bool,
 }
 
 /// A selected service, and the sticky cookie to set, if any.

@@ -1,5 +1,7 @@
 //! The HTTP cache, as seen by clients, upstreams and operators.
 
+mod guards;
+
 use std::thread;
 use std::time::Duration;
 

@@ -49,6 +49,7 @@ pub(crate) fn exchange(method: &str, url: &str) -> Exchange {
         response: Response::default(),
         failure: None,
         retry_budget: None,
+        guard_count: 0,
         subrequest_client: Rc::new(FakeUpstreams::default()),
         started_at: Instant::now(),
         record: Box::default(),

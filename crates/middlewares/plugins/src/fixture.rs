@@ -93,6 +93,7 @@ pub(crate) fn exchange(
         response: Response::default(),
         failure: None,
         retry_budget: None,
+        guard_count: 0,
         subrequest_client: Rc::new(upstreams),
         started_at: Instant::now(),
         record: Box::default(),

@@ -118,6 +118,7 @@ pub(crate) fn new_exchange(
         response: Response::default(),
         failure: None,
         retry_budget: None,
+        guard_count: 0,
         subrequest_client: worker.subrequest_client(),
         started_at: worker.clock.now(),
         record,
@@ -263,6 +264,7 @@ impl<'s> ExchangeDriver<'s> {
                 let ChainStage { stage, state, .. } =
                     &mut self.chain.stages[self.passed_stage_count];
                 spans::enter_middleware(&mut exchange.record, self.passed_stage_count, stage);
+                exchange.guard_count += u32::from(stage.is_guard());
                 let flow = match &**stage {
                     stage if stage.phases() == MiddlewarePhases::Response => {
                         MiddlewareFlow::Continue
@@ -327,7 +329,10 @@ impl<'s> ExchangeDriver<'s> {
                     self.enter_hop(RouteHop::Service(script_service), exchange);
                     continue;
                 }
-                Action::Nginx(service) => return self.serve_nginx(service, exchange).await,
+                Action::Nginx(service) => {
+                    exchange.guard_count += u32::from(service.is_guard);
+                    return self.serve_nginx(service, exchange).await;
+                }
                 // Boxed, so that they do not enlarge every exchange future.
                 Action::Failover(failover) => {
                     let (depth, cookies) = (self.chain.stages.len(), &self.chain.sticky_cookies);

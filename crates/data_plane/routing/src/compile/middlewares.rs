@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::Middleware;
+use config::dynamic::{AccessRestriction, Middleware};
 use config::static_config::Experimental;
 use exchange::{
     BuiltMiddleware, ChainOwner, HandoverState, MiddlewareDiagnostic, PluginSettings,
@@ -390,7 +390,8 @@ impl<'a> MiddlewareBuilder<'a> {
         {
             return Ok(CachedMiddleware { reload_error: None, ..cached.clone() });
         }
-        let built = match built {
+        let is_guard = settings.access_restriction() == AccessRestriction::Known;
+        let built = match built.with_guard(is_guard) {
             BuiltMiddleware::Stage(stage) => Parts::Stage(stage),
             BuiltMiddleware::PerOwner(constructor) => Parts::PerOwner(constructor),
             BuiltMiddleware::Chain(names) => Parts::Chain(names),

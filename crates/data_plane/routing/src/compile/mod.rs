@@ -5,6 +5,7 @@
 //! addresses, pooled connections and sessions. An object that fails to build is reported and
 //! skipped, along with its dependents. Everything else goes live.
 
+mod cache_partitions;
 mod certificate_usage;
 mod composite_services;
 mod effective_settings;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use config::dynamic::NginxServer;
-use exchange::ChainOwner;
+use exchange::{ChainOwner, Stage};
 use static_files::FileSystem;
 
+use super::cache_partitions::has_guard;
 use super::error::CompileError;
 use super::middlewares::MiddlewareBuilder;
 use super::services::{ServiceBuilder, invalid_service};
@@ -47,7 +48,10 @@ impl<'a> ServiceBuilder<'a> {
             );
         }
         let upstream_may_cache = upstreams.iter().map(|service| may_cache(service)).collect();
-        Ok(NginxService { server, files, upstreams, upstream_may_cache, middlewares })
+        let is_guard = server.access_summary().depends_on_client
+            || middlewares.iter().flatten().any(Stage::is_guard)
+            || upstreams.iter().any(|service| has_guard(service));
+        Ok(NginxService { server, files, upstreams, upstream_may_cache, middlewares, is_guard })
     }
 }
 

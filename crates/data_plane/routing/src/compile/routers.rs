@@ -8,7 +8,6 @@ use exchange::{CapacityLimitedService, ChainOwner};
 use foldhash::HashMap;
 use telemetry::EnabledObservers;
 
-use super::CompileInput;
 use super::effective_settings::effective_priority;
 use super::error::CompileError;
 use super::fail_closed::{self, ProtectedRouters};
@@ -18,6 +17,7 @@ use super::router_tree::{NO_TARGET_MESSAGE, RouterTree, invalid_router};
 use super::runtime_status::{ObjectStatus, RouterInfo, RuntimeStatus};
 use super::services::ServiceBuilder;
 use super::tls_options::{self, CompiledTls, DEFAULT_OPTIONS};
+use super::{CompileInput, cache_partitions};
 use crate::gateway_listener_hostnames::GatewayListenerHostnames;
 use crate::index::IndexedRouter;
 use crate::index::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
@@ -355,7 +355,9 @@ impl<'a> Builder<'_, 'a> {
             RouteTarget::Children(_) => format!("{name}-muxer").into(),
         };
         let owner = ChainOwner::Router(name);
-        let stages = self.middlewares.build_stages(&router.middlewares, owner, self.services)?;
+        let mut stages =
+            self.middlewares.build_stages(&router.middlewares, owner, self.services)?;
+        cache_partitions::assign(&mut stages, |layout| layout.add_route_target(&target));
         let attach = |router: &Arc<str>, target: &RouteTarget| {
             let RouteTarget::Service(service) = target else { return };
             let service: Arc<dyn CapacityLimitedService> = Arc::clone(service) as _;

@@ -14,7 +14,9 @@ use super::fixed_response::FixedResponseService;
 use super::middlewares::MiddlewareBuilder;
 use super::runtime_status::{CompiledService, RuntimeStatus, ServiceInfo};
 use super::transports::TransportBuilder;
-use super::{CompileInput, composite_services, is_same, load_balancers, nesting_limits};
+use super::{
+    CompileInput, cache_partitions, composite_services, is_same, load_balancers, nesting_limits,
+};
 use crate::{Endpoint, FilesWithScripts, LoadBalancer, ServerUrlScheme, Service, ServiceKind};
 
 /// The services of one run, which the next run patches.
@@ -296,6 +298,7 @@ impl<'a> ServiceBuilder<'a> {
             let previous = self.previous_cache.get(name).map(|cached| &cached.service.kind);
             composite_services::compile(name, settings, children, previous)?
         };
+        cache_partitions::assign(&mut stages, |layout| layout.add_service_kind(&kind));
         let service = Service { name: name.into(), stages: stages.into(), kind };
         Ok(CachedService::new(Arc::clone(settings), dependency_ids, service))
     }
@@ -309,11 +312,13 @@ impl<'a> ServiceBuilder<'a> {
         if targets.is_empty() {
             return Ok(None);
         }
+        // The guards of the targets run in a subrequest, where no cache sees them.
+        let is_guard = targets.iter().any(|target| cache_partitions::has_guard(target));
         let prefixes = settings.accel_redirect.iter().map(|location| location.prefix.as_str());
         let locations = prefixes.zip(targets).map(|(prefix, it)| (prefix, ServiceHandle(it)));
         let stage = self.input.factory.build_accel_redirect(locations.collect());
         stage
-            .map(Some)
+            .map(|stage| Some(stage.with_guard(is_guard)))
             .map_err(|error| invalid_service(error).at_field("loadBalancer.accelRedirect"))
     }
 

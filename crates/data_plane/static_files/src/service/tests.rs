@@ -75,6 +75,7 @@ impl Site {
             response: Response::default(),
             failure: None,
             retry_budget: None,
+            guard_count: 0,
             subrequest_client: Rc::new(Nobody),
             started_at: self.now,
             record: Box::default(),

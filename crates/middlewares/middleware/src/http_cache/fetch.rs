@@ -40,6 +40,10 @@ pub(super) struct UpstreamFetch {
     pub(super) may_store: bool,
     /// Whether the response is shared with other requests.
     pub(super) is_shared: bool,
+    /// The guards before the cache. A background revalidation starts at the cache, and has none.
+    pub(super) earlier_guard_count: u32,
+    /// Whether the request has reached a guard behind the cache.
+    is_guarded: bool,
 }
 
 impl UpstreamFetch {
@@ -60,6 +64,8 @@ impl UpstreamFetch {
             is_conditional: false,
             may_store: true,
             is_shared: true,
+            earlier_guard_count: 0,
+            is_guarded: false,
         }
     }
 
@@ -113,6 +119,7 @@ impl HttpCache {
         exchange: &mut Exchange,
     ) -> MiddlewareFlow {
         let (now, store) = (now(exchange), &self.shared.store);
+        fetch.is_guarded = exchange.guard_count != fetch.earlier_guard_count;
         let Exchange { response, failure, .. } = exchange;
         let side = failure.as_ref().map(|failure| failure.side());
         if side == Some(FailureSide::Client) {
@@ -186,6 +193,9 @@ impl HttpCache {
         fetch: &UpstreamFetch,
         response: &Response,
     ) -> Result<FreshnessRules, UncacheableReason> {
+        if fetch.is_guarded {
+            return Err(UncacheableReason::Guarded);
+        }
         let Response { status, headers, .. } = response;
         if self.shared.excluded_statuses.contains(*status) || is_uncacheable_stream(headers) {
             return Err(UncacheableReason::Status);

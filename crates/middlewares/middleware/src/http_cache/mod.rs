@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use cache::{CacheOutcome, CachePolicy, CacheStore, RequestDirectives, ReuseDecision};
 use exchange::{
     AsyncMiddleware, Exchange, LocalFuture, MiddlewareFlow, Preview, Request, Response,
-    ResponseWithBackgroundRequest, StageState, StatusRanges, ready, status_text,
+    ResponseCache, ResponseWithBackgroundRequest, StageState, StatusRanges, ready, status_text,
 };
 use http::header::{CONTENT_LOCATION, HeaderName, HeaderValue, LOCATION};
 use http::{Method, StatusCode};
@@ -300,6 +300,7 @@ impl HttpCache {
                 UpstreamFetch::new(request, privacy_flags, number, store.generation(), lead);
             fetch.may_store = is_whole && !request_directives.no_store;
             fetch.is_shared = is_shared;
+            fetch.earlier_guard_count = exchange.guard_count;
             fetch.prepare_request(cached, &mut exchange.request);
             *state = Some(Box::new(RequestState::Question(Box::new(fetch))));
             return MiddlewareFlow::Continue;
@@ -362,7 +363,21 @@ fn same_host_target<'a>(location: &'a HeaderValue, request: &Request) -> Option<
         .then_some(path_query_fragment)
 }
 
+impl ResponseCache for HttpCache {
+    fn partition(&self, id: u64) -> Arc<dyn AsyncMiddleware> {
+        Arc::new(Self {
+            shared: Arc::clone(&self.shared),
+            owner_id: self.owner_id ^ id,
+            in_flight_fetches: Arc::clone(&self.in_flight_fetches),
+        })
+    }
+}
+
 impl AsyncMiddleware for HttpCache {
+    fn as_cache(&self) -> Option<&dyn ResponseCache> {
+        Some(self)
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

@@ -38,6 +38,7 @@ impl<'a> Linter<'a> {
                 continue;
             }
             let stages = self.router_chain(name, &info.router);
+            self.check_cache_before_service(name, &info.router, &stages);
             if !info.router.parent_refs.is_empty() {
                 // Of the parents' middlewares, only caches are analyzed.
                 let parents = info.router.parent_refs.iter();
@@ -113,10 +114,28 @@ impl<'a> Linter<'a> {
         };
         let Some(guard) = stages[at..].iter().find(is_guard) else { return };
         let (cache, guard) = (&stages[at].name, &guard.name);
-        let message =
-            format!("the cache {cache:?} serves responses before {guard:?} checks access");
+        let message = format!("the cache {cache:?} runs before {guard:?} checks access");
         let hint = format!("list {guard:?} before {cache:?}");
         self.report("cache-before-login", &router_id(name), "middlewares", message, &hint);
+    }
+
+    /// Reports a router's cache that stores nothing, because the router's service has a guard.
+    fn check_cache_before_service(
+        &mut self,
+        name: &str,
+        router: &Router,
+        stages: &[ChainMember<'_>],
+    ) {
+        let Some(cache) = stages.iter().find(|stage| self.is_cache(stage)) else { return };
+        let service = qualify(&router.service, name);
+        let compiled = self.runtime.services.get(&*service).and_then(|info| info.compiled.as_ref());
+        let mut later = compiled.iter().flat_map(|compiled| &compiled.0.stages);
+        let Some(guard) = later.find(|stage| stage.is_guard()) else { return };
+        let (cache, guard) = (&cache.name, guard.name());
+        let message = format!("the cache {cache:?} runs before {guard:?} checks access");
+        let hint = format!("move the cache behind {guard:?} in the service {service:?}");
+        let id = router_id(self.merged.configured_name(name));
+        self.report("cache-before-login", &id, "middlewares", message, &hint);
     }
 
     fn record_effects(&self, info: &RouterInfo, stages: &[ChainMember<'_>], effects: &mut Effects) {

@@ -1,4 +1,4 @@
-//! Lints for `nginx` services: unsupported directives, and caches that bypass access control.
+//! Lints for `nginx` services: unsupported directives, and caches in front of access control.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ impl Linter<'_> {
                 && let Some(block) = self.find_reachable_service(&qualify(service, name), guarded)
             {
                 let message = format!(
-                    "the cache {:?} serves responses before the nginx service {block:?} checks access",
+                    "the cache {:?} runs before the nginx service {block:?} checks access",
                     cache.name
                 );
                 let hint = "move the cache to a service under nginx.upstreams";
