@@ -1,6 +1,7 @@
 //! OpenID Connect login against a real identity provider, npm's `oidc-provider`.
 
 mod browser;
+mod confirmation;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -38,6 +38,8 @@ pub struct UserSession {
     /// The times of the revocations of `provider_session_id` and `subject` at login, or 0. Sessions
     /// from older releases lack them.
     pub seen_revocations: Option<[u64; 2]>,
+    /// Time of the last login or token refresh. Sessions from older releases lack it.
+    pub confirmed_at: Option<u64>,
 }
 
 /// Serialization version. Sessions with another version are rejected, and their users log in again.
@@ -67,7 +69,7 @@ impl UserSession {
             .put_strings(&self.scopes)
             .put_strings(&self.refreshable_claims)
             .put_u64(u64::from(self.has_omission_markers));
-        for at in self.seen_revocations.into_iter().flatten() {
+        for at in self.seen_revocations.into_iter().flatten().chain(self.confirmed_at) {
             encoder.put_u64(at);
         }
         encoder.finish()
@@ -83,7 +85,7 @@ impl UserSession {
         let Value::Object(claims) = serde_json::from_slice(decoder.read_bytes()?).ok()? else {
             return None;
         };
-        Some(Self {
+        let mut session = Self {
             id,
             claims: Claims(claims),
             subject: decoder.read_string()?,
@@ -100,8 +102,18 @@ impl UserSession {
             scopes: decoder.read_strings().unwrap_or_default(),
             refreshable_claims: decoder.read_strings().unwrap_or_default(),
             has_omission_markers: decoder.read_u64() == Some(1),
-            seen_revocations: decoder.read_u64().zip(decoder.read_u64()).map(Into::into),
-        })
+            seen_revocations: None,
+            confirmed_at: None,
+        };
+        // Either may be absent. Older releases ignore a number that is not part of a pair.
+        match (decoder.read_u64(), decoder.read_u64()) {
+            (Some(first), Some(second)) => {
+                session.seen_revocations = Some([first, second]);
+                session.confirmed_at = decoder.read_u64();
+            }
+            (confirmed_at, _) => session.confirmed_at = confirmed_at,
+        }
+        Some(session)
     }
 }
 
@@ -135,6 +147,7 @@ mod tests {
             refreshable_claims: vec!["groups".to_owned()],
             has_omission_markers: true,
             seen_revocations: Some([0, 1_800_000_000]),
+            confirmed_at: Some(1_700_000_002),
         };
         assert!(UserSession::decode(&session.encode()) == Some(session));
         assert!(
@@ -144,6 +157,17 @@ mod tests {
         let mut old = UserSession::default().encode();
         old.truncate(old.len() - 3);
         assert!(UserSession::decode(&old) == Some(UserSession::default()));
+    }
+
+    #[test]
+    fn confirmation_time_only_extends_the_earlier_encoding() {
+        for seen_revocations in [None, Some([0, 7])] {
+            let old = UserSession { seen_revocations, ..UserSession::default() };
+            let new = UserSession { confirmed_at: Some(9), ..old.clone() };
+            assert!(new.encode().starts_with(&old.encode()));
+            assert!(UserSession::decode(&old.encode()) == Some(old));
+            assert!(UserSession::decode(&new.encode()) == Some(new));
+        }
     }
 
     proptest! {

@@ -43,6 +43,11 @@ impl<T: BackgroundRefreshable> SharedIssuer<T> {
         context.get_or_create_state(&key, make)
     }
 
+    /// Returns `true` if a failure was recorded in the last `seconds`.
+    pub(super) fn has_failed_within(&self, seconds: u64) -> bool {
+        unix_now() < self.last_failed_at.load(Ordering::Relaxed) + seconds
+    }
+
     /// Records a login that failed because the issuer is unavailable. Its metadata may be cached
     /// for a day, so a refresh would not notice.
     pub(super) fn record_failure(&self) {

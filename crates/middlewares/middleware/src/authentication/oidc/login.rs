@@ -10,6 +10,7 @@ use http::header::{COOKIE, HeaderValue, LOCATION, SET_COOKIE};
 use http::{Method, StatusCode};
 use util::html;
 
+use super::confirmation::Confirmation;
 use super::endpoint_urls::{RequestOrigin, same_origin_path};
 use super::{Oidc, is_page_navigation};
 use crate::authentication::error_responses::{mark_uncacheable, service_unavailable};
@@ -159,9 +160,10 @@ impl Oidc {
                 .await;
         };
         if let Some(error) = find_parameter(&query, "error") {
-            if self.sessions.load(exchange, origin).await.is_ok_and(|session| session.is_some()) {
+            if self.load_confirmation(exchange, origin).await == Confirmation::Current {
                 return redirect(&return_url, done);
             }
+            self.end_denied_session(exchange, origin, &error).await;
             // Identity providers return this when the user logged in from another tab or waited too
             // long, so start again.
             if error == "temporarily_unavailable" && attempt.restart_count < RESTARTS_MAX {
@@ -199,12 +201,16 @@ impl Oidc {
             Ok(tokens) => tokens,
             Err(fault) => {
                 // The user may have navigated back in the browser history.
-                if self.sessions.load(exchange, origin).await.is_ok_and(|session| session.is_some())
-                {
+                let confirmation = self.load_confirmation(exchange, origin).await;
+                if confirmation == Confirmation::Current {
                     return redirect(&return_url, done);
                 }
                 self.log_token_error(&fault);
                 return match fault {
+                    // The unconfirmed session continues during the outage.
+                    TokenRequestError::Away(_) if confirmation < Confirmation::Expired => {
+                        redirect(&return_url, done)
+                    }
                     TokenRequestError::Away(_) => service_unavailable("The identity provider"),
                     TokenRequestError::Refused(_) | TokenRequestError::Token(_) => {
                         error_page(StatusCode::UNAUTHORIZED, "The login failed. Please try again.")
@@ -243,7 +249,7 @@ impl Oidc {
         return_url: String,
         removal_cookies: Vec<HeaderValue>,
     ) -> Response {
-        if self.sessions.load(exchange, origin).await.is_ok_and(|session| session.is_some()) {
+        if self.load_confirmation(exchange, origin).await == Confirmation::Current {
             return redirect(&return_url, removal_cookies);
         }
         if restart_count < RESTARTS_MAX

@@ -1,14 +1,16 @@
 //! `oidc`: OpenID Connect login with the authorization code flow and cookie-based sessions.
 //!
 //! `settings.rs` validates the options, `login.rs` implements the flow, and `logout.rs` ends
-//! sessions.
+//! sessions. `renewal.rs` refreshes them, and `confirmation.rs` limits those that it cannot.
 
+mod confirmation;
 mod csrf;
 mod endpoint_urls;
 mod identity_headers;
 mod login;
 mod logout;
 mod redis_store;
+mod renewal;
 mod sessions;
 mod settings;
 mod switch_account;
@@ -16,10 +18,9 @@ mod switch_account;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use auth::openid::{OidcClient, OidcClientSettings, TokenRequestError, TokenSet};
-use auth::{ControlPlaneSpawner, TokenHash, UserSession, hash_parts, jwt, unix_now};
+use auth::openid::{OidcClient, OidcClientSettings, TokenRequestError};
+use auth::{ControlPlaneSpawner, TokenHash, UserSession, hash_parts, jwt};
 use exchange::{
     AsyncMiddleware, Exchange, LocalFuture, MiddlewareBuildContext, MiddlewareFlow,
     MiddlewarePhases, Preview, Response, StageState, ready,
@@ -28,7 +29,9 @@ use http::Method;
 use http::header::{ACCEPT, HeaderName, HeaderValue, SET_COOKIE};
 use util::hex;
 
+use self::confirmation::Confirmation;
 use self::endpoint_urls::RequestOrigin;
+use self::renewal::Renewal;
 use self::sessions::{SessionManager, SharedRequirements};
 pub(crate) use self::settings::check_secret;
 use self::settings::{OidcSettings, UnauthenticatedAction};
@@ -50,22 +53,7 @@ pub(crate) struct Oidc {
 /// Cookies to set on the response.
 struct Cookies(Vec<HeaderValue>);
 
-/// Outcome of refreshing a session.
-enum Renewal {
-    Same,
-    /// The session changed and must be written.
-    New,
-    Over,
-}
-
 const CHALLENGE: &str = "Bearer";
-/// How long a request waits for a refresh while the old tokens are still valid.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
-/// Seconds for which a session outlives its tokens while the identity provider is unavailable.
-const OUTAGE_GRACE_SECONDS: u64 = 3600;
-/// Maximum number of missed refreshes to catch up on: enough for five-minute tokens during the hour
-/// for which results are cached.
-const RENEWALS_MAX: usize = 16;
 const X_REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
@@ -140,6 +128,13 @@ impl Oidc {
         if is_at(&self.settings.login_url, &path) {
             return Err(self.handle_login(exchange, &origin).await);
         }
+        let is_optional = self.is_public_path(&path)
+            || self.settings.unauthenticated_action == UnauthenticatedAction::Forward;
+        if let Some(found) = &session
+            && !self.check_confirmation(exchange, &origin, found, is_optional).await?
+        {
+            session = None;
+        }
         let mut cookies = Vec::new();
         if let Some(found) = &mut session {
             match self.renew_session(found).await {
@@ -153,8 +148,6 @@ impl Oidc {
                 Renewal::Over => session = None,
             }
         }
-        let is_optional = self.is_public_path(&path)
-            || self.settings.unauthenticated_action == UnauthenticatedAction::Forward;
         if session.is_none() {
             session = self.authenticate_bearer(exchange, is_optional).await.map(Arc::new);
         }
@@ -279,89 +272,6 @@ impl Oidc {
         self.start_login(exchange, origin, return_url, 0).await
     }
 
-    /// Refreshes the tokens and extends a sliding session.
-    async fn renew_session(&self, session: &mut Arc<UserSession>) -> Renewal {
-        let (plan, now) = (&self.sessions.settings, unix_now());
-        let mut renewal = Renewal::Same;
-        for _ in 0..RENEWALS_MAX {
-            match self.renew_tokens(session, now).await {
-                Renewal::Same => break,
-                Renewal::New => renewal = Renewal::New,
-                Renewal::Over => return Renewal::Over,
-            }
-            // Otherwise these are cached tokens from another request, which may be stale too.
-            if session.tokens_issued_at >= now {
-                break;
-            }
-        }
-        // Rewriting the cookie on every response would be too expensive.
-        let is_due = now.saturating_sub(session.written_at) >= (plan.lifetime_seconds / 50).max(1);
-        if plan.is_sliding && is_due {
-            Arc::make_mut(session).expires_at = now.saturating_add(plan.lifetime_seconds);
-            renewal = Renewal::New;
-        }
-        renewal
-    }
-
-    async fn renew_tokens(&self, session: &mut Arc<UserSession>, now: u64) -> Renewal {
-        let plan = &self.sessions.settings;
-        let is_expired = session.tokens_expire_at > 0 && now >= session.tokens_expire_at;
-        if session.refresh_token.is_empty()
-            || !plan.refreshes_tokens
-            || session.tokens_expire_at == 0
-        {
-            return if is_expired && plan.expires_with_tokens {
-                Renewal::Over
-            } else {
-                Renewal::Same
-            };
-        }
-        let life = session.tokens_expire_at.saturating_sub(session.tokens_issued_at) as f64;
-        if now < session.tokens_issued_at + (life * plan.refresh_fraction) as u64 {
-            return Renewal::Same;
-        }
-        match self.request_token_refresh(session, is_expired).await {
-            Some(Ok(tokens)) => {
-                self.sessions.apply_tokens(Arc::make_mut(session), &tokens);
-                Renewal::New
-            }
-            Some(Err(TokenRequestError::Away(_))) | None
-                if now < session.tokens_expire_at + OUTAGE_GRACE_SECONDS =>
-            {
-                Renewal::Same
-            }
-            // Keep using unexpired tokens: another node may already have refreshed them.
-            _ if !is_expired => Renewal::Same,
-            _ => Renewal::Over,
-        }
-    }
-
-    /// Refreshes the tokens. Returns `None` on a timeout while the old tokens are still valid.
-    async fn request_token_refresh(
-        &self,
-        session: &UserSession,
-        is_expired: bool,
-    ) -> Option<Result<Arc<TokenSet>, TokenRequestError>> {
-        let refreshing = self.provider.refresh(&session.refresh_token, session.tokens_issued_at);
-        let refreshed = match is_expired {
-            true => refreshing.await,
-            false => tokio::time::timeout(REFRESH_TIMEOUT, refreshing).await.ok()?,
-        };
-        if let Err(error) = &refreshed {
-            self.log_token_error(error);
-        }
-        let is_same = |tokens: &Arc<TokenSet>| {
-            let subject = tokens.claims.get_str("sub");
-            subject.is_empty() || session.subject.is_empty() || subject == session.subject
-        };
-        Some(refreshed.and_then(|tokens| match is_same(&tokens) {
-            true => Ok(tokens),
-            false => Err(TokenRequestError::Refused(
-                "refreshed tokens belong to a different subject".to_owned(),
-            )),
-        }))
-    }
-
     /// Records the denied user in the access log, and logs the unmet condition.
     fn log_denial(&self, exchange: &mut Exchange, session: &UserSession) {
         let names =
@@ -461,7 +371,8 @@ impl AsyncMiddleware for Oidc {
         if self.sessions.has_external_store() {
             return Preview::may_pass("looks up the session in Redis, which is not simulated");
         }
-        let Some(session) = self.sessions.load_from_cookies(scratch, &origin) else {
+        let session = self.sessions.load_from_cookies(scratch, &origin);
+        let Some(session) = session.filter(|it| self.confirmation(it) <= Confirmation::Due) else {
             let words = "the request has no session";
             let is_forwarded =
                 self.settings.unauthenticated_action == UnauthenticatedAction::Forward;

@@ -31,6 +31,8 @@ pub(super) struct SessionManager {
     issuer: String,
     client_id: String,
     store: Option<RedisSessionStore>,
+    /// Unix time at which this middleware was built.
+    created_at: u64,
     /// Cache of decrypted sessions, keyed by ciphertext hash. Decryption costs more than the rest
     /// of a request.
     decrypted_cache: TokenCache<DecryptedSession>,
@@ -86,6 +88,7 @@ impl SessionManager {
             issuer: provider.issuer.clone(),
             client_id: provider.client_id.clone(),
             store,
+            created_at: unix_now(),
             decrypted_cache: TokenCache::default(),
         }
     }
@@ -258,6 +261,18 @@ impl SessionManager {
         (!self.is_revoked(&session)).then_some(session)
     }
 
+    /// Returns when the identity provider last confirmed a session. One from an older release counts
+    /// from the upgrade.
+    pub(super) fn confirmed_at(&self, session: &UserSession) -> u64 {
+        session.confirmed_at.unwrap_or(self.created_at.max(session.written_at))
+    }
+
+    pub(super) fn can_refresh(&self, session: &UserSession) -> bool {
+        self.settings.refreshes_tokens
+            && !session.refresh_token.is_empty()
+            && session.tokens_expire_at > 0
+    }
+
     /// Updates a session with new tokens.
     pub(super) fn apply_tokens(&self, session: &mut UserSession, tokens: &TokenSet) {
         let needs = self.requirements.0.merged_requirements();
@@ -291,6 +306,7 @@ impl SessionManager {
                 session.refreshable_claims.push(name.clone());
             }
         }
+        session.confirmed_at = Some(tokens.received_at);
         session.tokens_issued_at = tokens.received_at;
         let end = auth::jwt::expiration_time(&tokens.claims);
         session.tokens_expire_at = match tokens.expires_in {
@@ -318,6 +334,7 @@ impl SessionManager {
         origin: &RequestOrigin,
         session: &mut UserSession,
     ) -> Result<Vec<HeaderValue>, Response> {
+        session.confirmed_at = Some(self.confirmed_at(session));
         session.written_at = unix_now();
         let known = self.cookie_chunk_count(exchange, origin);
         let cookies = |kind: &'static str, text: Vec<u8>| {

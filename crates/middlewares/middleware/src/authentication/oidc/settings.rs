@@ -82,6 +82,8 @@ pub(crate) struct SessionSettings {
     pub(super) secret: String,
     /// Lifetime in seconds.
     pub(super) lifetime_seconds: u64,
+    /// Lifetime in seconds without a refresh or confirmation.
+    pub(super) unconfirmed_seconds: u64,
     pub(super) is_sliding: bool,
     pub(super) refreshes_tokens: bool,
     /// Fraction of the token lifetime after which tokens are refreshed.
@@ -232,6 +234,7 @@ impl SessionSettings {
             path,
             domain,
             expiry,
+            unconfirmed_expiry,
             sliding,
             refresh,
             same_site,
@@ -242,6 +245,9 @@ impl SessionSettings {
             store,
         } = settings;
         let life = u64::try_from(expiry).ok().filter(|expiry| *expiry > 0);
+        if unconfirmed_expiry.is_some_and(|seconds| seconds < expiry) {
+            return Err("session.unconfirmedExpiry must be at least session.expiry".to_owned());
+        }
         check_secret("session.secret", &secret)?;
         Ok(Self {
             cookie: CookieSettings {
@@ -256,6 +262,9 @@ impl SessionSettings {
             },
             secret: secret.into(),
             lifetime_seconds: life.ok_or("session.expiry must be greater than 0")?,
+            unconfirmed_seconds: unconfirmed_expiry
+                .unwrap_or(expiry.saturating_mul(2))
+                .unsigned_abs(),
             is_sliding: sliding,
             refreshes_tokens: refresh,
             refresh_fraction: 0.75,

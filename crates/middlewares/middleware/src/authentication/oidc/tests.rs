@@ -1,5 +1,7 @@
 use auth::claims::Claims;
+use auth::openid::TokenSet;
 use auth::revocations::RevocationKey;
+use auth::unix_now;
 use exchange::{Body, RedisScriptError};
 use http::StatusCode;
 use http::header::{AUTHORIZATION, COOKIE};
@@ -291,7 +293,12 @@ fn forbidden_user_can_switch_account() {
     let refused = |mark: &str, accept: &'static str| {
         let claims = json!({"sub": "ann", "email": format!("ann{mark}@a.test")});
         let Value::Object(claims) = claims else { unreachable!() };
-        let tokens = TokenSet { claims: Claims(claims), has_identity: true, ..TokenSet::default() };
+        let tokens = TokenSet {
+            claims: Claims(claims),
+            has_identity: true,
+            received_at: unix_now(),
+            ..TokenSet::default()
+        };
         let session = login.sessions.create(&tokens).expect("randomness");
         let mut exchange = request(&login, &session);
         exchange.request.headers.append(ACCEPT, HeaderValue::from_static(accept));
@@ -349,4 +356,27 @@ fn query_token_is_removed_from_access_log() {
     let answer = fixture::run_async_request_phase(&login, &mut exchange, &mut None);
     assert_eq!(answer.expect("a refusal").status, StatusCode::UNAUTHORIZED);
     assert_eq!(exchange.record.request.target, "/a?x=1");
+}
+
+#[test]
+fn only_sessions_without_refresh_need_confirmation() {
+    let check = |options: Value, age: Option<u64>, refresh_token: &str, expected| {
+        let login = login(&mut FakeBuildContext::default(), "login", json!({"session": options}));
+        let session = UserSession {
+            confirmed_at: age.map(|age| unix_now() - age),
+            refresh_token: refresh_token.to_owned(),
+            tokens_expire_at: 1,
+            ..UserSession::default()
+        };
+        assert_eq!(login.confirmation(&session), expected, "{options} {age:?}");
+    };
+    check(json!({"expiry": 100}), Some(50), "", Confirmation::Current);
+    check(json!({"expiry": 100}), Some(100), "", Confirmation::Due);
+    check(json!({"expiry": 100}), Some(200), "", Confirmation::Overdue);
+    check(json!({"expiry": 100}), Some(3800), "", Confirmation::Expired);
+    check(json!({"expiry": 100}), Some(3800), "token", Confirmation::Current);
+    check(json!({"expiry": 100, "refresh": false}), Some(100), "token", Confirmation::Due);
+    check(json!({"expiry": 100, "unconfirmedExpiry": 9000}), Some(3800), "", Confirmation::Due);
+    // A session from an older release counts from the upgrade.
+    check(json!({"expiry": 100}), None, "", Confirmation::Current);
 }

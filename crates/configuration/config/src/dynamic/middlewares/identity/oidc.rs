@@ -126,6 +126,10 @@ section! {
         pub domain: String,
         /// Session lifetime, in seconds. Default: 86400.
         pub expiry: i64 = 86_400,
+        /// Seconds after which a session ends if it is neither refreshed nor confirmed by a page
+        /// navigation. Raise it for wall displays. Default: twice `expiry`. Example: `2592000`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub unconfirmed_expiry: Option<i64>,
         /// Extends the session on each request. Default: true.
         pub sliding: bool = true,
         /// Refreshes tokens before they expire. A rejected refresh ends the session. Default: true.

@@ -1,0 +1,99 @@
+//! Sessions without a refresh token.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use testkit::ports::ReservedPort;
+use testkit::running_proxy::RunningProxy;
+use testkit::wait::eventually_within;
+
+use super::browser::Browser;
+use super::{Provider, server};
+use crate::binary::start_proxy;
+
+const EXPIRY: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[test]
+fn navigation_confirms_a_session_and_an_unconfirmed_one_ends() {
+    let Some(mut site) = Site::log_in() else { return };
+    site.wait_until_due();
+    assert_eq!(fetch(&mut site.browser, &site.url), 200);
+    let mut unconfirmed = site.browser.clone();
+    // A login form would be submitted as another user.
+    assert!(site.browser.open(&site.url, "bob").body.contains("ann@example.org"));
+    assert_eq!(site.browser.get(&site.url).status, 200);
+    eventually_within("the end of the unconfirmed session", TIMEOUT, || {
+        assert_eq!(fetch(&mut site.browser, &site.url), 200);
+        fetch(&mut unconfirmed, &site.url) == 401
+    });
+    assert!(site.started_at.elapsed() + Duration::from_secs(1) >= 2 * EXPIRY);
+}
+
+#[test]
+fn denied_confirmation_ends_the_session() {
+    let Some(mut site) = Site::log_in() else { return };
+    site.wait_until_due();
+    let interaction = format!("{}/interaction", site.provider.issuer());
+    site.browser.cookies(&interaction).clear();
+    let (form, _) = site.browser.open_until(&site.url, "ann", &interaction);
+    assert_eq!(site.browser.open(&format!("{form}/abort"), "ann").status, 403);
+    assert_eq!(fetch(&mut site.browser, &site.url), 401);
+}
+
+#[test]
+fn unconfirmed_session_continues_during_an_outage() {
+    let Some(mut site) = Site::log_in() else { return };
+    site.provider.kill();
+    let outage_start = Instant::now();
+    eventually_within("an overdue session", TIMEOUT, || {
+        let is_overdue = outage_start.elapsed() > 2 * EXPIRY;
+        assert_eq!(site.browser.get(&site.url).status, 200);
+        is_overdue
+    });
+}
+
+struct Site {
+    provider: Provider,
+    _proxy: RunningProxy,
+    url: String,
+    browser: Browser,
+    started_at: Instant,
+}
+
+impl Site {
+    fn log_in() -> Option<Self> {
+        let port = ReservedPort::reserve().expect("a free port");
+        let servers = json!([{"url": format!("http://{}", server())}]);
+        let routes = json!({"http": {
+            "routers": {"r": {"rule": "PathPrefix(`/`)", "service": "s", "middlewares": ["login"]}},
+            "services": {"s": {"loadBalancer": {"servers": servers}}},
+            "middlewares": {"login": {"oidc": {
+                "issuer": format!("http://127.0.0.1:{}", port.number()),
+                "clientId": "plain",
+                "clientSecret": "a secret of the client",
+                "redirectUrl": "/callback",
+                "scopes": ["openid", "email"],
+                "forwardHeaders": {"X-User": "email"},
+                "session": {"secret": "a secret of the session", "expiry": EXPIRY.as_secs()},
+            }}},
+        }});
+        let proxy = start_proxy(&format!("{routes:#}"));
+        let url = format!("http://{}/", proxy.web());
+        let provider = Provider::start_at(port, &format!("{url}callback"))?;
+        let (mut browser, started_at) = (Browser::default(), Instant::now());
+        assert_eq!(browser.open(&url, "ann").status, 200);
+        Some(Self { provider, _proxy: proxy, url, browser, started_at })
+    }
+
+    fn wait_until_due(&mut self) {
+        eventually_within("a redirect", TIMEOUT, || self.browser.get(&self.url).status == 302);
+        // Session times are whole seconds.
+        assert!(self.started_at.elapsed() + Duration::from_secs(1) >= EXPIRY);
+    }
+}
+
+/// Sends a request that is not a page navigation.
+fn fetch(browser: &mut Browser, url: &str) -> u16 {
+    browser.ask("GET", url, "", "Accept: application/json\r\n").status
+}
