@@ -7,12 +7,12 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 use clients::{BufferedHttpResponse, OutboundHttpClient};
-use http::header::CACHE_CONTROL;
-use http::{HeaderMap, Request};
+use http::header::{AGE, CACHE_CONTROL, DATE, EXPIRES, PRAGMA};
+use http::{HeaderMap, HeaderValue, Request};
 use tokio::sync::Mutex;
 use util::Backoff;
 
@@ -98,7 +98,7 @@ struct State<T> {
     force_refreshed_at: Option<Instant>,
 }
 
-/// Default TTL for responses without `max-age`.
+/// Default TTL for responses without a lifetime.
 const TTL_DEFAULT: Duration = Duration::from_secs(900);
 const TTL_MIN: Duration = Duration::from_secs(30);
 const TTL_MAX: Duration = Duration::from_secs(86_400);
@@ -355,15 +355,37 @@ impl RetryingClient {
     }
 }
 
-/// Returns the TTL of a response from its `max-age` (RFC 9111, 5.2.2.1).
+/// Returns the remaining freshness of a response (RFC 9111, 4.2), within the limits.
 fn response_ttl(headers: &HeaderMap) -> Duration {
-    let all = headers.get_all(CACHE_CONTROL).into_iter().filter_map(|value| value.to_str().ok());
-    let mut directives = all.flat_map(|value| value.split(',')).map(str::trim);
-    let seconds = directives.find_map(|it| {
-        let (name, seconds) = it.split_once('=')?;
-        name.eq_ignore_ascii_case("max-age").then(|| seconds.trim_matches('"').parse().ok())?
-    });
-    seconds.map_or(TTL_DEFAULT, |seconds| Duration::from_secs(seconds).clamp(TTL_MIN, TTL_MAX))
+    let values = headers.get_all(CACHE_CONTROL).into_iter().filter_map(|value| value.to_str().ok());
+    let directives = values.flat_map(|value| value.split(','));
+    let lifetime =
+        directives.filter_map(directive_lifetime).min().or_else(|| legacy_lifetime(headers));
+    let Some(lifetime) = lifetime else { return TTL_DEFAULT };
+    let age = headers.get(AGE).and_then(|age| age.to_str().ok()?.parse().ok());
+    lifetime.saturating_sub(Duration::from_secs(age.unwrap_or(0))).clamp(TTL_MIN, TTL_MAX)
+}
+
+/// Returns the lifetime that a `Cache-Control` directive allows. An invalid one allows none.
+fn directive_lifetime(directive: &str) -> Option<Duration> {
+    let directive = directive.trim().to_ascii_lowercase();
+    if matches!(&*directive, "no-cache" | "no-store") {
+        return Some(Duration::ZERO);
+    }
+    let seconds = directive.strip_prefix("max-age=")?.trim_matches('"');
+    Some(Duration::from_secs(seconds.parse().unwrap_or(0)))
+}
+
+/// Returns the lifetime from `Pragma` or `Expires`, which can only shorten the default.
+fn legacy_lifetime(headers: &HeaderMap) -> Option<Duration> {
+    if headers.get(PRAGMA).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"no-cache")) {
+        return Some(Duration::ZERO);
+    }
+    let parse = |value: &HeaderValue| httpdate::parse_http_date(value.to_str().ok()?).ok();
+    let expires = parse(headers.get(EXPIRES)?);
+    let date = headers.get(DATE).and_then(parse).unwrap_or_else(SystemTime::now);
+    let lifetime = expires.and_then(|expires| expires.duration_since(date).ok());
+    Some(lifetime.unwrap_or_default().min(TTL_DEFAULT))
 }
 
 #[cfg(test)]
@@ -381,5 +403,26 @@ mod tests {
         check("no-store, max-age=0", 30);
         check("max-age=99999999", 86_400);
         check("public", 900);
+        check("No-Cache", 30);
+        check("max-age=3600, no-store", 30);
+        check("max-age=-1", 30);
+        check("no-cache=\"Set-Cookie\", max-age=60", 60);
+    }
+
+    #[test]
+    fn ttl_follows_age_expires_and_pragma() {
+        let check = |headers: &[(http::HeaderName, &'static str)], expected: u64| {
+            let headers =
+                headers.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value)));
+            assert_eq!(response_ttl(&headers.collect()), Duration::from_secs(expected));
+        };
+        check(&[(CACHE_CONTROL, "max-age=3600"), (AGE, "3500")], 100);
+        check(&[(CACHE_CONTROL, "max-age=3600"), (EXPIRES, "0")], 3600);
+        check(&[(PRAGMA, "no-cache")], 30);
+        check(&[(EXPIRES, "0")], 30);
+        check(
+            &[(DATE, "Thu, 01 Jan 2026 00:00:00 GMT"), (EXPIRES, "Thu, 01 Jan 2026 00:02:00 GMT")],
+            120,
+        );
     }
 }

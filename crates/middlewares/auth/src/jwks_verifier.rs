@@ -1,12 +1,14 @@
 //! JWT verification against the JWK sets of trusted issuers.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use clients::BufferedHttpResponse;
 
 use crate::claims::Claims;
 use crate::jwt::{self, JwtError};
 use crate::openid::microsoft;
+use crate::verification_keys::KeySetError;
 use crate::{
     AuthServerError, BackgroundRefreshable, CachedRemoteDocument, ControlPlaneSpawner,
     DocumentOrRedirect, DocumentRefreshOutcome, IssuerNames, KeySet, RetryingClient, TokenCache,
@@ -180,17 +182,20 @@ pub(crate) fn jwks_source(
     client: RetryingClient,
     spawner: ControlPlaneSpawner,
 ) -> JwksSource {
+    let parser = JwksParser::default();
     let keys = CachedRemoteDocument::new(
         client,
         url.to_owned(),
         spawner,
         move |response: &BufferedHttpResponse| {
             if is_optional && matches!(response.status.as_u16(), 200 | 204 | 404) {
-                return Ok(DocumentOrRedirect::Value(parse_jwks(response).unwrap_or_default()));
+                return Ok(DocumentOrRedirect::Value(
+                    parser.parse(&response.body).unwrap_or_default(),
+                ));
             }
             let response =
                 response.clone().error_for_status().map_err(|error| error.to_string())?;
-            parse_jwks(&response).map(DocumentOrRedirect::Value)
+            parser.parse(&response.body).map(DocumentOrRedirect::Value)
         },
     );
     JwksSource { keys, issuer: None }
@@ -205,22 +210,43 @@ pub fn jwks_source_from_issuer(
 ) -> JwksSource {
     let base = issuer.trim_end_matches('/').replace(microsoft::TENANT_PLACEHOLDER, "common");
     let url = format!("{base}{DISCOVERY_PATH}");
+    let parser = JwksParser::default();
     let keys =
-        CachedRemoteDocument::new(client, url, spawner, |response: &BufferedHttpResponse| {
+        CachedRemoteDocument::new(client, url, spawner, move |response: &BufferedHttpResponse| {
             let response =
                 response.clone().error_for_status().map_err(|error| error.to_string())?;
             let described = response.json::<serde_json::Value>().ok();
             let url = described.as_ref().and_then(|described| described.get("jwks_uri")?.as_str());
             match url {
                 Some(url) => Ok(DocumentOrRedirect::At(url.to_owned())),
-                None => parse_jwks(&response).map(DocumentOrRedirect::Value),
+                None => parser.parse(&response.body).map(DocumentOrRedirect::Value),
             }
         });
     JwksSource { keys, issuer: Some(IssuerNames::new(issuer)) }
 }
 
-fn parse_jwks(response: &BufferedHttpResponse) -> Result<KeySet, String> {
-    KeySet::from_jwks(&response.body, false).map_err(|error| error.to_string())
+/// Parses the successive JWK sets of one URL.
+#[derive(Default)]
+struct JwksParser {
+    has_seen_keys: AtomicBool,
+}
+
+impl JwksParser {
+    fn parse(&self, body: &[u8]) -> Result<KeySet, String> {
+        match KeySet::from_jwks(body, false) {
+            Ok(keys) => {
+                self.has_seen_keys.store(true, Ordering::Relaxed);
+                Ok(keys)
+            }
+            // The issuer has withdrawn its last usable key. An error would keep that key cached.
+            Err(KeySetError::Empty | KeySetError::RsaSize(_))
+                if self.has_seen_keys.load(Ordering::Relaxed) =>
+            {
+                Ok(KeySet::default())
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
 }
 
 /// Path of the discovery document (OpenID Connect Discovery 1.0, 4).
@@ -284,6 +310,16 @@ mod tests {
             let signature = self.key.sign(&SystemRandom::new(), signed.as_bytes());
             format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature.expect("a signature")))
         }
+    }
+
+    #[test]
+    fn emptied_set_replaces_the_cached_keys_but_an_invalid_one_does_not() {
+        let key = json!({"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"});
+        let (parser, empty) = (JwksParser::default(), br#"{"keys": []}"#);
+        assert!(parser.parse(empty).is_err());
+        assert!(parser.parse(key.to_string().as_bytes()).is_ok());
+        assert!(parser.parse(empty).is_ok());
+        assert!(parser.parse(b"<html>").is_err());
     }
 
     #[tokio::test]
