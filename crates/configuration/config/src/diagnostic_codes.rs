@@ -75,6 +75,7 @@ pub const CODES: &[&str] = &[
     // Middlewares and services.
     "middlewares-contradict",
     "cache-before-login",
+    "empty-allowlist",
     "token-for-any",
     "tenant-not-restricted",
     "middleware-order",

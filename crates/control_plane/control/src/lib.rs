@@ -32,6 +32,7 @@ mod control_loop;
 mod diagnostic_log;
 mod dns_discovery;
 mod dns_resolver;
+mod empty_allowlists;
 mod evaluate;
 mod grouped_findings;
 pub mod handover;

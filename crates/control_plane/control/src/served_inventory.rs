@@ -19,9 +19,9 @@ use routing::provider_of;
 use serde::{Deserialize, Serialize};
 use tls::DiagnosticSubject;
 
-use crate::ControlPlaneState;
 use crate::aggregate::{DEFAULT_TLS_NAME, ObjectId};
 use crate::router_summary::{ROUTER_KINDS, RouterSummary};
+use crate::{ControlPlaneState, empty_allowlists};
 
 /// The routers and certificates that a process serves. Other releases read its JSON form.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ struct ServedRouter {
 
 impl ServedInventory {
     pub fn new(state: &ControlPlaneState) -> Self {
-        let [http, tcp, udp] = ROUTER_KINDS.map(|kind| {
+        let [mut http, tcp, udp]: [Vec<ServedRouter>; 3] = ROUTER_KINDS.map(|kind| {
             let files = router_files(state, kind);
             let all = RouterSummary::iter_all(&state.runtime);
             let served = all.filter(|it| it.kind == kind && it.is_served()).map(|router| {
@@ -58,6 +58,8 @@ impl ServedInventory {
             });
             served.collect()
         });
+        let emptied = routers_without_users(state);
+        http.retain(|router| !emptied.contains_key(&*router.name));
         let issuers =
             state.updates.iter().filter(|it| !it.configuration.tls.certificates.is_empty());
         let issuers = issuers.map(|update| Arc::clone(&update.provider)).collect();
@@ -76,6 +78,8 @@ impl ServedInventory {
         let lists = ROUTER_KINDS.into_iter().zip([&self.http, &self.tcp, &self.udp]);
         let mut losses: Vec<_> =
             lists.flat_map(|(kind, served)| describe_lost_routers(kind, served, next)).collect();
+        let emptied = routers_without_users(next);
+        losses.extend(self.http.iter().filter_map(|router| emptied.get(&*router.name).cloned()));
         let kept = certificate_hostnames(next);
         if let Some(hostname) = self.hostnames.difference(&kept).next()
             && let Some(cause) = self.certificate_failure(next)
@@ -96,6 +100,7 @@ impl ServedInventory {
             let failures = load_failures(update).filter(|it| !uses_last_good(update, it));
             losses.extend(failures.map(|it| format!("provider {:?}: {it}", update.provider)));
         }
+        losses.extend(routers_without_users(next).into_values());
         losses.extend(invalid_certificates(next).map(|(_, cause)| format!("certificate: {cause}")));
         losses
     }
@@ -172,6 +177,12 @@ fn describe_lost_routers(
         }
     };
     served.iter().filter_map(loss).collect()
+}
+
+/// Describes the HTTP routers that build, but have an empty allowlist, by name.
+fn routers_without_users(state: &ControlPlaneState) -> BTreeMap<&str, String> {
+    let routers = state.evaluated.0.iter().flat_map(|it| empty_allowlists::find_routers(it));
+    routers.map(|(name, cause)| (name, format!("router {name:?}: {cause}"))).collect()
 }
 
 fn describe_build_failure(router: &RouterSummary<'_>) -> String {

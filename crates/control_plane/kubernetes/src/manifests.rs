@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::Diagnostic;
+use config::decode::ldap_allowlists::is_allowlist;
 use config::located_tree::{ConfigTreeNode, ConfigTreeValue as Tree, Scalar, ScalarKind};
 use config::parse::{ParseError, parse_documents};
 use config::static_config::StaticConfiguration;
@@ -157,8 +158,10 @@ fn node_to_json(node: &ConfigTreeNode) -> Value {
         },
         Tree::Sequence(nodes) => nodes.iter().map(node_to_json).collect(),
         Tree::Mapping(entries) => {
-            // `null` means unset. Templates often produce it.
-            let entries = entries.iter().filter(|(_, node)| !matches!(node.value, Tree::Null));
+            // `null` means unset. Templates often produce it. The translation decides on allowlists.
+            let entries = entries.iter().filter(|(key, node)| {
+                !matches!(node.value, Tree::Null) || is_allowlist("ldap", &key.text)
+            });
             let entries = entries.map(|(key, node)| (key.text.clone(), node_to_json(node)));
             Value::Object(entries.collect())
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
 use testkit::client::RawClientConnection;
 use testkit::ports::ReservedPort;
 use testkit::running_proxy::RunningProxy;
@@ -14,7 +15,7 @@ use testkit::temp_dir::TempDir;
 use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
 use testkit::wait::eventually;
 
-use crate::binary::start_proxy;
+use crate::binary::{ferrovia, start_proxy};
 
 /// A running directory.
 struct Slapd {
@@ -297,5 +298,30 @@ fn the_upstream_gets_the_username_of_the_entry() {
             let username = fields.iter().find(|(name, _)| name.eq_ignore_ascii_case("username"));
             assert_eq!(username.map(|(_, value)| value.as_str()), Some(expected));
         }
+    }
+}
+
+#[test]
+fn empty_allowlist_admits_no_one_except_in_the_ldap_auth_plugin() {
+    let Some(slapd) = Slapd::start() else { return };
+    let port = slapd.port.number();
+    let start = |plugins: Value, login: Value| {
+        let router = json!({"rule": "Path(`/`)", "service": "noop@internal", "middlewares": ["m"]});
+        let routes = json!({"http": {"routers": {"r": router}, "middlewares": {"m": login}}});
+        ferrovia().settings(plugins).routes(&format!("{routes:#}")).start()
+    };
+    for (key, empty) in
+        [("allowedUsers", json!([])), ("allowedGroups", Value::Null), ("allowedUsers", json!({}))]
+    {
+        let mut options = json!({"baseDN": "ou=people,dc=example,dc=org", "attribute": "uid"});
+        options["url"] = format!("ldap://127.0.0.1:{port}").into();
+        options[key] = empty;
+        check(&start(json!({}), json!({"ldap": options})), "ann", "one", 401);
+        check(&start(json!({}), json!({"plugin": {"ldap": options}})), "ann", "one", 401);
+        let module = json!({"moduleName": "github.com/wiltonsr/ldapAuth", "version": "v0.1.10"});
+        let plugins = json!({"experimental": {"plugins": {"ldap": module}}});
+        options["url"] = "ldap://127.0.0.1".into();
+        options["port"] = port.into();
+        check(&start(plugins, json!({"plugin": {"ldap": options}})), "ann", "one", PASSES);
     }
 }

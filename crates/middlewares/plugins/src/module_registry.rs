@@ -121,7 +121,10 @@ const IMPLICIT_PLUGINS: &[(&str, Reader)] = &[
     ("oidc", authentication::parse_oidc_section),
     ("jwt", kind!(jwt)),
     ("oAuthIntrospection", kind!(o_auth_introspection)),
-    ("ldap", kind!(ldap)),
+    ("ldap", |section| {
+        section.restore_empty_alternative(&config::dynamic::Ldap::ALLOWLISTS);
+        Ok(Middleware { ldap: section.decode()?, ..Middleware::default() })
+    }),
     ("apiKey", kind!(api_key)),
     ("hmac", kind!(hmac)),
     // Ferrovia's own. Traefik's CRD keeps unknown keys only below `plugin`.

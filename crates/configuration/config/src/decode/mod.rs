@@ -11,6 +11,7 @@ mod dotted_keys;
 pub mod empty_lists;
 mod error;
 pub mod json;
+pub mod ldap_allowlists;
 mod leniency;
 pub(crate) mod option_tree;
 pub(crate) mod scalar;

@@ -8,7 +8,7 @@ use crate::decode::leniency::Leniency;
 use crate::decode::scalar::{parse_bool, parse_integer};
 use crate::decode::{
     CODE_DUPLICATE_KEY, CODE_EMPTY_KEY, CODE_INVALID_VALUE, CODE_UNKNOWN_KEY, DiagnosticSink, Path,
-    allow_empty, empty_lists,
+    allow_empty, empty_lists, ldap_allowlists,
 };
 use crate::diagnostic::Diagnostic;
 use crate::diagnostic_cause::Cause;
@@ -131,6 +131,7 @@ impl<'a> TreeSource<'a> {
         known: Names,
     ) -> Vec<Field<'a>> {
         let mut fields: Vec<Field<'a>> = Vec::with_capacity(entries.len());
+        let mut emptied_allowlist = None;
         for (key, node) in entries {
             let is_it = |name: &&&str| {
                 name.eq_ignore_ascii_case(&key.text) && !allow_empty::is_internal(structure, name)
@@ -139,6 +140,10 @@ impl<'a> TreeSource<'a> {
                 self.report_unknown_key(key, node, known);
                 continue;
             };
+            if ldap_allowlists::is_emptied(structure, key, node) {
+                emptied_allowlist = Some(key);
+                continue;
+            }
             let is_switch = allow_empty::is_switch(structure, name);
             let leniency = self.leniency.for_field(structure, name);
             // `waf: []` enables nothing, but gets its warning below.
@@ -186,6 +191,12 @@ impl<'a> TreeSource<'a> {
                     }
                 }
             }
+        }
+        if let Some(key) = emptied_allowlist
+            && !fields.iter().any(|field| ldap_allowlists::is_allowlist(structure, field.name))
+        {
+            let (node, leniency) = (&*ldap_allowlists::NO_ONE, Some(Leniency::Strict));
+            fields.push(Field { name: "allowedUsers", key, node, may_be_empty: false, leniency });
         }
         self.drop_unusable_empty_lists(structure, &mut fields);
         fields
@@ -349,7 +360,12 @@ impl Source for TreeSource<'_> {
         };
         let mut fields = Vec::with_capacity(entries.len());
         for (key, node) in entries {
-            if matches!(node.value, ConfigTreeValue::Null) {
+            // The options of `plugin.ldap` are decoded later.
+            let is_allowlist = match self.path {
+                Path::Key(_, section) => ldap_allowlists::is_allowlist(section, &key.text),
+                _ => false,
+            };
+            if matches!(node.value, ConfigTreeValue::Null) && !is_allowlist {
                 let path = Path::Key(&self.path, &key.text).to_string();
                 let hint = "give it a value, or remove the key".to_owned();
                 let message = "has no value and is ignored";

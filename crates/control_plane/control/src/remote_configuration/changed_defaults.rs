@@ -1,7 +1,7 @@
 //! Options whose defaults differ between the releases of one cluster.
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{Compress, ServersTransport};
+use config::dynamic::{Compress, Ldap, ServersTransport};
 use config::wire_format::objects_mut;
 use serde_json::{Map, Value};
 
@@ -11,6 +11,7 @@ pub fn write_changed_defaults(providers: &mut [Value]) {
         transport.entry(MAX_IDLE_FIELD).or_insert(ServersTransport::DEFAULT_IDLE_CONNS_MAX.into());
     }
     write_encodings(providers);
+    write_ldap_allowlists(providers);
 }
 
 /// Writes these options as earlier releases do, so that an upgrade does not look like drift.
@@ -19,6 +20,7 @@ pub(super) fn normalize(providers: &mut [Value]) {
         transport.retain(|option, value| option != MAX_IDLE_FIELD || *value != 0);
     }
     write_encodings(providers);
+    write_ldap_allowlists(providers);
 }
 
 /// Build `5b1dc4e0` prefers zstd unless `encodings` is set.
@@ -26,6 +28,17 @@ fn write_encodings(providers: &mut [Value]) {
     for middleware in all_objects_mut(providers, ConfigObjectKind::Middleware) {
         if let Some(Value::Object(options)) = middleware.get_mut("compress") {
             options.entry("encodings").or_insert_with(|| Value::from_iter(Compress::ENCODINGS));
+        }
+    }
+}
+
+/// Earlier releases write an unset list as `[]`.
+fn write_ldap_allowlists(providers: &mut [Value]) {
+    for middleware in all_objects_mut(providers, ConfigObjectKind::Middleware) {
+        if let Some(Value::Object(options)) = middleware.get_mut("ldap") {
+            for name in Ldap::ALLOWLISTS {
+                options.entry(name).or_insert(Value::Array(Vec::new()));
+            }
         }
     }
 }
@@ -65,6 +78,13 @@ mod tests {
     fn exported_compress_middleware_lists_gzip_br_zstd_if_encodings_are_unset() {
         let listed = json!({"compress": {"encodings": ["gzip", "br", "zstd"]}});
         check(write_changed_defaults, "middlewares", json!({"compress": {}}), listed);
+    }
+
+    #[test]
+    fn unset_ldap_allowlists_are_written_as_in_earlier_releases() {
+        let listed = json!({"ldap": {"allowedGroups": [], "allowedUsers": []}});
+        check(normalize, "middlewares", json!({"ldap": {}}), listed.clone());
+        check(write_changed_defaults, "middlewares", json!({"ldap": {}}), listed);
     }
 
     #[test]

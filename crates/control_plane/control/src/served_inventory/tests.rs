@@ -53,6 +53,13 @@ fn router_broken_on_one_entry_point_is_reported_lost() {
 }
 
 #[test]
+fn router_with_an_empty_ldap_allowlist_is_reported_lost() {
+    let guard = "ipAllowList: {sourceRange: [10.0.0.0/8]}";
+    check(guard, "ldap: {url: 'ldap://127.0.0.1:1', baseDN: dc=test, allowedUsers: []}", 1);
+    check(guard, "ldap: {url: 'ldap://127.0.0.1:1', baseDN: dc=test}", 0);
+}
+
+#[test]
 fn router_rejected_by_provider_is_reported_lost() {
     check("service: app", "service: app, priority: high", 2);
     check("service: app", "service: not-served", 2);

@@ -118,3 +118,11 @@ fn ingress_route_whose_parent_has_no_routes_warns_and_creates_no_router() {
         "warning: IngressRoute shop/admin, spec.parentRefs[0]: its parents have no routes",
     );
 }
+
+#[test]
+fn ldap_allowlist_without_a_value_is_kept() {
+    let ldap = json!({"baseDN": "dc=test", "allowedUsers": null});
+    let login = object(Kind::Middleware, "login", json!({"plugin": {"ldap": ldap}}));
+    let outcome = translate(&Settings::default(), [login]);
+    assert_eq!(*outcome.at("/http/middlewares/shop-login/plugin/ldap"), ldap);
+}

@@ -1,5 +1,6 @@
 //! Converts specs to node trees with source locations, for the common configuration decoder.
 
+use config::decode::ldap_allowlists::is_allowlist;
 use config::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey, Scalar, ScalarKind};
 use serde_json::Value as Json;
 
@@ -26,7 +27,10 @@ fn json_to_node(object: &Object, json: &Json, path: &str) -> ConfigTreeNode {
             ConfigTreeValue::Sequence(items.map(item).collect())
         }
         Json::Object(fields) => {
-            let fields = fields.iter().filter(|(_, value)| !value.is_null());
+            let section = path.rsplit('.').next().unwrap_or(path);
+            let fields = fields
+                .iter()
+                .filter(|(name, value)| !value.is_null() || is_allowlist(section, name));
             let field = |(name, value): (&String, &Json)| {
                 let value = json_to_node(object, value, &format!("{path}.{name}"));
                 (MappingKey { text: name.clone(), location: value.location.clone() }, value)

@@ -181,6 +181,11 @@ impl Middleware {
             && !self.jwt.as_ref().is_some_and(|it| it.optional)
     }
 
+    /// Returns `true` for an LDAP login whose lists of allowed users were written empty.
+    pub fn has_empty_allowlist(&self) -> bool {
+        self.ldap.as_ref().is_some_and(|it| it.admits_no_one())
+    }
+
     /// Returns `true` if some paths are exempt from its authentication.
     pub fn has_public_paths(&self) -> bool {
         self.oidc.as_ref().is_some_and(|it| !it.public_paths.is_empty())

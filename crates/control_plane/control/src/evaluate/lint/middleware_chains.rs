@@ -10,6 +10,7 @@ use routing::qualify;
 use super::path_prefixes::PossiblePaths;
 use super::{Linter, is_user_defined, router_id};
 use crate::aggregate::ObjectId;
+use crate::empty_allowlists;
 
 /// A middleware in a router's chain.
 pub(super) struct ChainMember<'a> {
@@ -28,6 +29,7 @@ type Effects = BTreeMap<String, Effect>;
 
 impl<'a> Linter<'a> {
     pub(super) fn check_chains(&mut self) {
+        self.check_empty_allowlists();
         let mut effects = Effects::new();
         let mut blind = BTreeSet::new();
         for (name, info) in &self.runtime.routers {
@@ -70,6 +72,18 @@ impl<'a> Linter<'a> {
                     &hint,
                 );
             }
+        }
+    }
+
+    fn check_empty_allowlists(&mut self) {
+        // A router may have a copy for each entry point.
+        let routers = empty_allowlists::find_routers(self.evaluated).into_iter();
+        let routers: BTreeMap<_, _> = routers
+            .map(|(name, cause)| (router_id(self.merged.configured_name(name)), cause))
+            .collect();
+        for (id, cause) in routers {
+            let hint = "add an entry, or remove both keys to admit all users of the directory";
+            self.report("empty-allowlist", &id, "middlewares", cause, hint);
         }
     }
 

@@ -194,14 +194,30 @@ section! {
         pub timeout_seconds: i64 = 5,
         /// Cache TTL of successful logins, in seconds; 0: no caching. Default: 0. Example: `300`.
         pub cache_seconds: i64,
-        /// DNs of groups; users must be in at least one. Default: all users. Example:
-        /// `["cn=admins,ou=groups,dc=example,dc=org"]`.
+        /// DNs of groups; users must be in at least one. An empty list admits only `allowedUsers`.
+        /// Default: all users. Example: `["cn=admins,ou=groups,dc=example,dc=org"]`.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
         pub allowed_groups: Vec<String>,
         /// Includes members of nested groups (Active Directory). Default: false.
         pub nested_groups: bool,
-        /// Users allowed besides group members, by username or DN. Default: all users. Example:
-        /// `[ann]`.
+        /// Users allowed besides group members, by username or DN. An empty list admits no one else.
+        /// Default: all users. Example: `[ann]`.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
         pub allowed_users: Vec<String>,
+    }
+}
+
+impl Ldap {
+    /// The options that list the allowed users.
+    pub const ALLOWLISTS: [&str; 2] = ["allowedGroups", "allowedUsers"];
+
+    /// The entry of `allowedUsers` that stands for lists which were written empty. In every release,
+    /// an entry with `=` is compared only with DNs, and this is not a valid DN.
+    pub const NO_ONE: &str = "=no one=";
+
+    /// Returns `true` if the operator has emptied the lists.
+    pub fn admits_no_one(&self) -> bool {
+        self.allowed_groups.is_empty() && self.allowed_users == [Self::NO_ONE]
     }
 }
 
