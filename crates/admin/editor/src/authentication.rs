@@ -61,12 +61,14 @@ fn find_in_role_lists(identities: &[String], settings: &Settings) -> Option<Prin
         identities.iter().any(|name| name.to_lowercase() == limited.to_lowercase())
     };
     let mut hosts = settings.hosts.keys().filter(is_limited).peekable();
-    let hosts = match role {
+    let hosts: Option<Vec<String>> = match role {
         Role::Editor if hosts.peek().is_some() => {
             Some(hosts.flat_map(|name| settings.hosts[name].clone()).collect())
         }
         _ => None,
     };
+    // Otherwise an editor without a host could still change services and middlewares.
+    let role = if hosts.as_ref().is_some_and(Vec::is_empty) { Role::Viewer } else { role };
     Some(Principal {
         name: identities.first()?.clone(),
         role,

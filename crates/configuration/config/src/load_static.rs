@@ -2,6 +2,7 @@
 //!
 //! As in Traefik, the three sources are never merged. Ignored sources are reported.
 
+mod access_lists;
 mod empty_lists;
 mod expand_env;
 
@@ -319,6 +320,7 @@ fn decode_and_validate(
     source: StaticConfigSource,
     mut diagnostics: Vec<Diagnostic>,
 ) -> LoadedStaticConfig {
+    let node = &access_lists::normalize_emptied(node);
     let deprecated = deprecated::check(node);
     let decoded = decode::decode::<StaticConfiguration>(node, None, "");
     // A removed option is also an unknown key. Keep the more specific diagnostic.

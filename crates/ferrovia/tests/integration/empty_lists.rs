@@ -68,7 +68,6 @@ fn usable_health_check_stays_enabled_by_an_empty_list() {
 
 #[test]
 fn empty_list_that_decides_access_stays_an_error() {
-    assert_eq!(run_check("api: {editor: {folder: ., hosts: {ann: []}}}", "http: {}"), (false, 0));
     let routers = "routers: {r: {rule: 'Host(`a`)', service: noop@internal, middlewares: [m]}}";
     let routes = format!("http: {{{routers}, middlewares: {{m: {{waf: [], compress: []}}}}}}");
     assert_eq!(run_check("", &routes), (false, 2));

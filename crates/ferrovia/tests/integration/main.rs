@@ -37,6 +37,7 @@ mod docker;
 mod dokuwiki;
 mod editor;
 mod editor_page;
+mod emptied_access_lists;
 mod empty_lists;
 mod explain;
 mod floating_ip;

@@ -19,8 +19,10 @@ section! {
         /// without `address` implies it. Default: false.
         pub local: bool,
         /// Limits the containers to HTTP routers for these hostnames, and to their own services and
-        /// middlewares. Default: no limit. Example: `[shop.example.org, "*.lab.example.org"]`.
-        pub hostnames: Vec<String>,
+        /// middlewares. An empty list allows none. Default: no limit. Example:
+        /// `[shop.example.org, "*.lab.example.org"]`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub hostnames: Option<Vec<String>>,
         /// TLS to the daemon.
         pub tls: Option<ClientTls>,
         /// Username. Example: `proxy`.
@@ -44,9 +46,10 @@ impl DockerHost {
         (url.scheme? != "unix").then(|| split_host_port(url.host_port()).0)
     }
 
-    /// Returns `hostnames` in lowercase and without trailing dots. Empty if there is no limit.
+    /// Returns `hostnames` in lowercase and without trailing dots.
     pub fn hostname_limit(&self) -> BTreeSet<String> {
-        self.hostnames.iter().map(|name| name.trim_end_matches('.').to_ascii_lowercase()).collect()
+        let names = self.hostnames.iter().flatten();
+        names.map(|name| name.trim_end_matches('.').to_ascii_lowercase()).collect()
     }
 }
 
@@ -61,10 +64,13 @@ pub struct DockerHostGroup {
 }
 
 impl Docker {
-    /// Groups `hosts` by their limits.
+    /// Groups `hosts` by their limits, and omits those that may serve no hostname.
     pub fn host_groups(&self) -> Vec<DockerHostGroup> {
         let mut groups: Vec<DockerHostGroup> = Vec::new();
         for (name, host) in &self.hosts {
+            if host.hostnames.as_ref().is_some_and(Vec::is_empty) {
+                continue;
+            }
             let hostnames = host.hostname_limit();
             if let Some(group) = groups.iter_mut().find(|group| group.hostnames == hostnames) {
                 group.hosts.insert(name.clone(), host.clone());

@@ -300,10 +300,12 @@ fn check_editor(editor: &Editor, findings: &mut Findings<'_>) {
             !host.is_empty()
                 && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
         };
-        // An empty list is ambiguous: it could mean no restriction or no access.
-        if hosts.is_empty() || !hosts.iter().all(is_host) {
+        let path = format!("api.editor.hosts.{name}");
+        if hosts.is_empty() {
+            findings.report_warning(&path, "is empty, so it allows this editor to change no site");
+        } else if !hosts.iter().all(is_host) {
             let message = "must list hosts, such as a.example.org or *.example.org";
-            findings.report_error(&format!("api.editor.hosts.{name}"), message);
+            findings.report_error(&path, message);
         }
     }
 }

@@ -60,6 +60,11 @@ fn silent_host_keeps_its_routes_and_delays_no_other() {
     for _ in 0..4 {
         assert_eq!(proxy.body_or_status("shop.test"), "shop1");
     }
+
+    proxy.reload_with(json!({"providers": {"docker": {"hosts": {"two": {"hostnames": []}}}}}));
+    proxy.wait_for_config(&["shop@docker"], &["wiki@docker"]);
+    proxy.wait_for_response("wiki.test", "404");
+    assert_eq!(proxy.body_or_status("shop.test"), "shop1");
 }
 
 /// Runs a container named `app` on each host, and revokes the access to the second.

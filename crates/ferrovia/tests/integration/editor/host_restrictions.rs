@@ -332,3 +332,17 @@ fn restricted_editor_can_edit_hosts_where_an_owner_added_jwt_or_a_noop_router() 
     lab.allowed("kim", &[put("routers/shop", shop)]);
     lab.denied(&[put("routers/shop/service", json!("api@internal"))]);
 }
+
+#[test]
+fn editor_whose_last_host_is_removed_changes_nothing_after_a_reload() {
+    let Lab { stage, .. } = &Lab::start();
+    let edit = |service: &str| {
+        let path = ["http", "services", service];
+        let changes = json!([{"path": path, "value": {"answer": {"status": 204}}}]);
+        call_as(stage, "kim", "POST preview", &json!({"changes": changes})).0
+    };
+    assert_eq!(["mine", "new", "shop"].map(edit), [200, 200, 403]);
+    stage.0.reload_with(json!({"api": {"editor": {"hosts": {"kim": []}}}}));
+    testkit::wait::eventually("the revocation", || ["mine", "new", "shop"].map(edit) == [403; 3]);
+    assert_eq!(stage.0.body_or_status("a.lab.org"), "mine");
+}

@@ -57,17 +57,16 @@ fn check_connection(path: &str, host: &DockerHost, findings: &mut Findings<'_>) 
 
 fn check_limit(host_path: &str, host: &DockerHost, findings: &mut Findings<'_>) {
     let path = format!("{host_path}.hostnames");
-    if host.hostnames.is_empty() {
-        if findings.node.get_path(&path).is_some() {
-            findings.report_error(&path, "is empty; list hostnames, or remove it to allow all");
-        }
+    let Some(hostnames) = &host.hostnames else { return };
+    if hostnames.is_empty() {
+        findings.report_warning(&path, "is empty, so no container of this host is served");
         return;
     }
     // Otherwise the daemon would choose the addresses that the proxy connects to.
     if host.published_host().is_none() {
         findings.report_error(&path, "needs published ports; set address, and not local");
     }
-    for name in &host.hostnames {
+    for name in hostnames {
         if !is_hostname(name.strip_prefix("*.").unwrap_or(name)) {
             let message =
                 format!("{name:?} is not a hostname such as shop.example.org or *.example.org");
@@ -104,12 +103,12 @@ mod tests {
     }
 
     #[test]
-    fn empty_invalid_or_overlapping_hostnames_of_a_docker_host_are_rejected() {
+    fn invalid_or_overlapping_hostnames_of_a_docker_host_are_rejected() {
         let accepts =
             |limit: &str| is_accepted(&format!("endpoint: 'ssh://b', hostnames: {limit}"));
         assert!(accepts("[b.test]"));
         assert!(accepts("['*.A.test.']"));
-        for limit in ["[]", "null", "''", "['']", "['*']", "['b.test:80']", "[b.a.test]"] {
+        for limit in ["[b.test, '']", "['*']", "['b.test:80']", "[b.a.test]"] {
             assert!(!accepts(limit), "{limit}");
         }
     }

@@ -1,0 +1,47 @@
+//! Keeps an emptied access list apart from an unset one.
+//!
+//! The decoder ignores a key without a value, which would lift a limit. An error is no better: a
+//! reload would keep the revoked entry, and a restart would stop all sites.
+
+use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
+
+/// Replaces each access list that has no entry with `""`, which decodes as an empty list.
+pub(super) fn normalize_emptied(root: &ConfigTreeNode) -> ConfigTreeNode {
+    let mut root = root.clone();
+    for path in ACCESS_LISTS {
+        normalize_at(&mut root, path);
+    }
+    root
+}
+
+fn normalize_at(node: &mut ConfigTreeNode, path: &[&str]) {
+    let Some((first, rest)) = path.split_first() else {
+        if is_blank(node) {
+            *node = ConfigTreeNode::from_text("", node.location.clone());
+        }
+        return;
+    };
+    for (key, child) in node.entries_mut() {
+        if *first == "*" || key.text.eq_ignore_ascii_case(first) {
+            normalize_at(child, rest);
+        }
+    }
+}
+
+fn is_blank(node: &ConfigTreeNode) -> bool {
+    match &node.value {
+        ConfigTreeValue::Null => true,
+        ConfigTreeValue::Scalar(scalar) => scalar.text.split(',').all(|it| it.trim().is_empty()),
+        ConfigTreeValue::Mapping(entries) if entries.is_empty() => true,
+        _ => node.items().is_some_and(|items| items.into_iter().all(is_blank)),
+    }
+}
+
+/// `*` stands for any name.
+const ACCESS_LISTS: [&[&str]; 5] = [
+    &["api", "editor", "owners"],
+    &["api", "editor", "editors"],
+    &["api", "editor", "viewers"],
+    &["api", "editor", "hosts", "*"],
+    &["providers", "docker", "hosts", "*", "hostnames"],
+];
