@@ -538,7 +538,10 @@ types:
     summary: String
     files: [{file: String, hash: String, text: String}]
     findings: [RenderedDiagnostic]
-    routes: {changes: [RoutingChange], withoutEffect: [String]}
+    routes:
+      changes: [RoutingChange]
+      withoutEffect: [String]
+      lostGuards?: [GuardLoss]
     id?: String
     lines?: String
     inStore?: bool

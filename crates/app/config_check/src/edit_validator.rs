@@ -10,10 +10,12 @@ use config::Diagnostic;
 use config::dynamic::{AccessRestriction, Middleware};
 use config::secret_resource_refs::StringOptionKind;
 use config::static_config::StaticConfiguration;
-use control::{ApiRoute, ControlPlaneState, EvaluatedConfig};
+use control::{ApiRoute, ControlPlaneState, EvaluatedConfig, GuardLookup};
 use editor::{CallerRoute, ConfigValidator, ValidationReport};
 use exchange::MiddlewareFactory;
-use explain::diff::{ChangeKind, ConfigDiff, DiffInput, RoutingChange, compare_with_deadline};
+use explain::diff::{
+    ChangeKind, ConfigDiff, DiffInput, GuardLoss, RoutingChange, compare_with_deadline,
+};
 use explain::{ExplainRequest, ExplainableConfig};
 use provider_api::MergedProviderConfig;
 use providers::FileProvider;
@@ -80,7 +82,7 @@ impl ConfigValidator for ActiveConfigValidator {
         ValidationReport {
             findings: added_diagnostics(&was, is),
             route_changes: comparison.to_json(),
-            summary: summarize_diff(&comparison),
+            summary: summarize_lost_guards(&comparison.lost_guards) + &summarize_diff(&comparison),
             locks_out_caller,
             api_exposing_routers: routers_reaching_api(
                 &new.api_routes(configuration) - &old.api_routes(configuration),
@@ -105,6 +107,7 @@ fn diff_input<'a>(
         explainable,
         configuration: evaluated.configuration(),
         default_transport: &configuration.servers_transport,
+        guards: GuardLookup::new(evaluated, configuration),
     }
 }
 
@@ -213,18 +216,22 @@ fn may_lock_out(
     was.kind() != is.kind() || users(&was).iter().any(|user| !now.contains(user))
 }
 
+/// Returns the clauses that start the summary, each with its separator.
+fn summarize_lost_guards(losses: &[GuardLoss]) -> String {
+    let clause = |loss: &GuardLoss| {
+        let names: Vec<&str> = loss.lost.iter().map(|guard| guard.name.as_str()).collect();
+        let client = loss.request.from.as_ref().map(|it| format!(" from {it}")).unwrap_or_default();
+        format!("{}{client} loses access control ({}); ", subject(&loss.request), names.join(", "))
+    };
+    let text: String = losses.iter().take(SUMMARY_ITEMS_MAX).map(clause).collect();
+    match losses.len().saturating_sub(SUMMARY_ITEMS_MAX) {
+        0 => text,
+        more => format!("{text}likewise {more} more; "),
+    }
+}
+
 /// Summarizes the affected routes in one sentence.
 fn summarize_diff(comparison: &ConfigDiff) -> String {
-    let subject = |change: &RoutingChange| {
-        let UrlParts { scheme, authority: host, path_query_fragment: path } =
-            UrlParts::split(&change.request.url);
-        // HTTP requests are identified by hostname, other connections also by port.
-        let host = match scheme {
-            Some("http" | "https") => host.rsplit_once(':').map_or(host, |(name, _)| name),
-            _ => host,
-        };
-        format!("`{host}{}`", path.strip_suffix('/').unwrap_or(path))
-    };
     let sentence = |change: &RoutingChange| {
         let what = match change.kind {
             ChangeKind::NowServed => "new",
@@ -236,7 +243,7 @@ fn summarize_diff(comparison: &ConfigDiff) -> String {
             ChangeKind::EntryPoint | ChangeKind::OtherSettings => "settings changed",
         };
         // Sites come before ports, of which one TCP router can change many.
-        (!change.request.url.starts_with("http"), format!("{} → {what}", subject(change)))
+        (!change.request.url.starts_with("http"), format!("{} → {what}", subject(&change.request)))
     };
     let sentences: BTreeSet<(bool, String)> = comparison.changes.iter().map(sentence).collect();
     let mut text = sentences
@@ -257,6 +264,17 @@ fn summarize_diff(comparison: &ConfigDiff) -> String {
             text
         }
     }
+}
+
+fn subject(request: &ExplainRequest) -> String {
+    let UrlParts { scheme, authority: host, path_query_fragment: path } =
+        UrlParts::split(&request.url);
+    // HTTP requests are identified by hostname, other connections also by port.
+    let host = match scheme {
+        Some("http" | "https") => host.rsplit_once(':').map_or(host, |(name, _)| name),
+        _ => host,
+    };
+    format!("`{host}{}`", path.strip_suffix('/').unwrap_or(path))
 }
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);

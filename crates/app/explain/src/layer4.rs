@@ -71,10 +71,7 @@ pub(crate) fn explain_tcp_routed_request(
     };
     let Some(routes) = config.snapshot.entry_points.get(&settings.name) else { return Ok(None) };
     let server_name = parsed.server_name().unwrap_or_default();
-    let client = match parsed.is_tls {
-        true => Client::with_tls(parsed.client_ip, &server_name, vec![b"h2", b"http/1.1"]),
-        false => Client::without_tls(parsed.client_ip),
-    };
+    let client = Client::for_http(parsed.client_ip, parsed.is_tls.then_some(&*server_name));
     if matches!(client.match_route(routes), ConnectionRouteMatch::Http) {
         return Ok(None);
     }
@@ -100,11 +97,7 @@ pub(crate) fn intercepting_router<'r>(
     client_ip: IpAddr,
     server_name: Option<&str>,
 ) -> Option<&'r str> {
-    let client = match server_name {
-        Some(name) => Client::with_tls(client_ip, name, vec![b"h2", b"http/1.1"]),
-        None => Client::without_tls(client_ip),
-    };
-    match client.match_route(routes) {
+    match Client::for_http(client_ip, server_name).match_route(routes) {
         ConnectionRouteMatch::Tcp(route) => Some(&*route.name),
         ConnectionRouteMatch::Http | ConnectionRouteMatch::NoMatch => None,
     }
@@ -170,19 +163,31 @@ fn trace_transport(
 }
 
 /// The client properties that are known from the connection and its `ClientHello`.
-struct Client<'a> {
+pub(crate) struct Client<'a> {
     hello: TcpConnectionView<'a>,
     is_tls: bool,
 }
 
 impl<'a> Client<'a> {
-    fn without_tls(client: IpAddr) -> Self {
+    /// Returns an HTTP client. `server_name` is set for HTTPS.
+    pub(crate) fn for_http(client: IpAddr, server_name: Option<&'a str>) -> Self {
+        match server_name {
+            Some(name) => Self::with_tls(client, name, vec![b"h2", b"http/1.1"]),
+            None => Self::without_tls(client),
+        }
+    }
+
+    pub(crate) fn without_tls(client: IpAddr) -> Self {
         let hello = TcpConnectionView { client, server_name: "", alpn_protocols: Vec::new() };
         Self { hello, is_tls: false }
     }
 
     /// `server_name` is empty if the client sends no SNI.
-    fn with_tls(client: IpAddr, server_name: &'a str, alpn_protocols: Vec<&'a [u8]>) -> Self {
+    pub(crate) fn with_tls(
+        client: IpAddr,
+        server_name: &'a str,
+        alpn_protocols: Vec<&'a [u8]>,
+    ) -> Self {
         Self { hello: TcpConnectionView { client, server_name, alpn_protocols }, is_tls: true }
     }
 
@@ -192,7 +197,7 @@ impl<'a> Client<'a> {
     }
 
     /// Routes the connection as the data plane does (`proxy/src/tcp/match_route.rs`).
-    fn match_route<'r>(&self, routes: &'r EntryPointRoutes) -> ConnectionRouteMatch<'r> {
+    pub(crate) fn match_route<'r>(&self, routes: &'r EntryPointRoutes) -> ConnectionRouteMatch<'r> {
         match self.uses_tls_routers(routes) {
             true => routes.match_tls(&self.hello),
             false => routes.tcp.match_plain(&self.hello),

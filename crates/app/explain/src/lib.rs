@@ -13,7 +13,7 @@
 //! - Routers, middlewares and services: `router_matching.rs`, `route_walker.rs`, `nginx_walk.rs`
 //! - TCP and UDP: `layer4.rs`
 //! - Output: `explanation.rs`, `text_output.rs`, `hints.rs`
-//! - `ferrovia diff`: `diff/mod.rs`, `diff/request_search.rs`
+//! - `ferrovia diff`: `diff/mod.rs`, `diff/request_search.rs`, `diff/lost_guards/mod.rs`
 
 pub mod diff;
 mod entry_point_checks;

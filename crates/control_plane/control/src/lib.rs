@@ -13,6 +13,7 @@
 //! - Last known good versions across restarts: `last_good_store/`, `evaluate/stored_objects.rs`
 //! - Objects that pass from one container to another: `evaluate/reassigned.rs`
 //! - Warnings: `evaluate/lint/`; `evaluate/lint/api_routes.rs` finds routes that publish the API
+//! - Guards, as `ferrovia diff` and the linter compare them: `guards.rs`
 //! - Upstream DNS resolution: `dns_resolver.rs`, `system_resolver.rs`,
 //!   `crates/data_plane/routing/src/endpoint.rs`
 //! - DNS service discovery: `dns_discovery.rs`, `aggregate/dns_expansion.rs`
@@ -35,6 +36,7 @@ mod dns_resolver;
 mod empty_allowlists;
 mod evaluate;
 mod grouped_findings;
+mod guards;
 pub mod handover;
 mod health;
 mod issuance_advice;
@@ -63,6 +65,7 @@ pub use self::built_in_services::BuiltInServices;
 pub use self::control_loop::{ControlPlane, ControlPlaneSettings, PeerCatalogs};
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};
 pub use self::grouped_findings::group_diagnostics;
+pub use self::guards::{EXTERNAL_CLIENTS, Guard, GuardLookup};
 pub use self::health::ConnectProbe;
 pub use self::issuance_advice::{IssuanceAdvice, IssuanceFailure, IssuanceFailureKind};
 pub use self::issuance_status::{

@@ -11,7 +11,7 @@ use config::Diagnostic;
 use config::load_static::LoadedStaticConfig;
 use config::static_config::{FileProvider, StaticConfiguration};
 use config_check::{diagnostic_output, load_config, offline_evaluation};
-use control::EvaluatedConfig;
+use control::{EvaluatedConfig, GuardLookup};
 use explain::ExplainableConfig;
 use explain::diff::{ConfigDiff, DiffInput, compare};
 use util::terminal::escape_line;
@@ -34,12 +34,19 @@ pub(crate) fn run(args: &Arguments) -> ExitCode {
         }
         (Err(problem), _) | (_, Err(problem)) => return report_failure(&problem),
     };
+    if comparison.is_partial {
+        crate::print_error_lines(
+            "the search reached its limit, so more requests may lose access control",
+        );
+    }
     match args.is_set("json") {
         true => crate::print_json(&render_json(&comparison)),
         false => crate::print_output(&render::render_text(&comparison)),
     };
     // A changed router may have an effect even if no example was found.
-    let is_alike = comparison.changes.is_empty() && comparison.no_effect_routers.is_empty();
+    let is_alike = comparison.changes.is_empty()
+        && comparison.lost_guards.is_empty()
+        && comparison.no_effect_routers.is_empty();
     if is_alike { ExitCode::SUCCESS } else { ExitCode::from(1) }
 }
 
@@ -114,6 +121,7 @@ impl LoadedSide {
             explainable: &self.explainable,
             configuration: self.evaluated.configuration(),
             default_transport: &self.configuration.servers_transport,
+            guards: GuardLookup::new(&self.evaluated, &self.configuration),
         }
     }
 }

@@ -3,18 +3,21 @@
 use std::fmt::Write;
 
 use config_check::diagnostic_output::pluralize;
-use explain::diff::{ChangeKind, ConfigDiff, RoutingChange};
+use explain::ExplainRequest;
+use explain::diff::{ChangeKind, ConfigDiff, GuardLoss, GuardSummary, RoutingChange};
 use util::shell;
 use util::terminal::{escape_line, push_line};
 
 /// Renders the comparison, without a trailing newline.
 pub(super) fn render_text(comparison: &ConfigDiff) -> String {
-    let ConfigDiff { changes, no_effect_routers, .. } = comparison;
+    let ConfigDiff { changes, lost_guards, no_effect_routers, .. } = comparison;
     let mut text = String::new();
+    write_lost_guards(&mut text, lost_guards);
     for kind in changes.chunk_by(|one, other| one.kind == other.kind) {
         write_change_group(&mut text, kind);
     }
     text.push_str(&match changes.len() {
+        0 if !lost_guards.is_empty() => pluralize(lost_guards.len(), "difference"),
         0 => "no requests are affected".to_owned(),
         number => pluralize(number, "difference"),
     });
@@ -30,6 +33,32 @@ pub(super) fn render_text(comparison: &ConfigDiff) -> String {
         }
     }
     text
+}
+
+/// Unlike other changes, these are never abridged.
+fn write_lost_guards(text: &mut String, losses: &[GuardLoss]) {
+    if losses.is_empty() {
+        return;
+    }
+    let list = |guards: &[GuardSummary]| {
+        let names = guards.iter().map(|guard| format!("{} ({})", guard.name, guard.kind));
+        names.collect::<Vec<_>>().join(", ")
+    };
+    let _ = writeln!(text, "Access control removed: {}", losses.len());
+    for GuardLoss { request, previous_router, router, lost, remaining } in losses {
+        write_request(text, request);
+        text.push('\n');
+        let remaining = match remaining.is_empty() {
+            true => "unprotected".to_owned(),
+            false => format!("protected only by {}", list(remaining)),
+        };
+        push_line(
+            text,
+            format_args!("      was router {previous_router}, protected by {}", list(lost)),
+        );
+        push_line(text, format_args!("      is  router {router}, {remaining}"));
+    }
+    text.push('\n');
 }
 
 fn write_change_group(text: &mut String, changes: &[RoutingChange]) {
@@ -67,16 +96,7 @@ fn write_example(text: &mut String, change: &RoutingChange) {
     if was.is_empty() {
         return;
     }
-    // Connections and datagrams have no method.
-    let method = shell::quote(request.method.as_deref().unwrap_or("GET"));
-    let method = if request.url.starts_with("http") { format!("{method} ") } else { String::new() };
-    let _ = write!(text, "    {method}{}", shell::quote(&request.url));
-    for (name, value) in &request.headers {
-        let _ = write!(text, " -H {}", shell::quote(&format!("{name}: {value}")));
-    }
-    if let Some(from) = &request.from {
-        let _ = write!(text, " --from {from}");
-    }
+    write_request(text, request);
     if !also_on.is_empty() {
         let _ = write!(text, " (also on {})", escape_line(&also_on.join(", ")));
     }
@@ -87,6 +107,19 @@ fn write_example(text: &mut String, change: &RoutingChange) {
         true => writeln!(text, "\n      {}", escape_line(is)),
         false => writeln!(text, "\n      was {}\n      is  {}", escape_line(was), escape_line(is)),
     };
+}
+
+fn write_request(text: &mut String, request: &ExplainRequest) {
+    // Connections and datagrams have no method.
+    let method = shell::quote(request.method.as_deref().unwrap_or("GET"));
+    let method = if request.url.starts_with("http") { format!("{method} ") } else { String::new() };
+    let _ = write!(text, "    {method}{}", shell::quote(&request.url));
+    for (name, value) in &request.headers {
+        let _ = write!(text, " -H {}", shell::quote(&format!("{name}: {value}")));
+    }
+    if let Some(from) = &request.from {
+        let _ = write!(text, " --from {from}");
+    }
 }
 
 fn write_omitted_count(text: &mut String, indent: &str, total: usize, shown: usize) {

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use config_check::{load_config, offline_evaluation};
+use control::GuardLookup;
 use explain::diff::{DiffInput, compare_with_deadline};
 use import_verify::LoadedImportedConfig;
 
@@ -35,11 +36,13 @@ pub(super) fn load_imported_config(
     let old = DiffInput {
         explainable: &sites.0,
         configuration: nothing.configuration(),
+        guards: GuardLookup::new(&nothing, &configuration),
         default_transport,
     };
     let new = DiffInput {
         explainable: &sites.1,
         configuration: evaluated.configuration(),
+        guards: GuardLookup::new(&evaluated, &configuration),
         default_transport,
     };
     let changes = compare_with_deadline(&old, &new, Some(Instant::now() + SEARCH_TIMEOUT)).changes;

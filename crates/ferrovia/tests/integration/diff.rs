@@ -1,5 +1,7 @@
 //! `ferrovia diff`: text output, JSON and exit codes.
 
+mod lost_guards;
+
 use std::process::{Output, Stdio};
 
 use serde_json::Value;

@@ -11,6 +11,7 @@ mod changed_routers;
 mod effective_settings;
 mod entry_points;
 mod interner;
+mod lost_guards;
 mod overlapping_routers;
 mod request_search;
 mod route_format;
@@ -24,10 +25,12 @@ use std::time::Instant;
 
 use config::dynamic::Configuration;
 use config::static_config::StaticServersTransport;
+use control::GuardLookup;
 
 pub use self::change::{ChangeKind, RoutingChange};
 use self::effective_settings::EffectiveSettings;
 use self::interner::SettingsInterner;
+pub use self::lost_guards::{GuardLoss, GuardSummary};
 use self::request_search::DiffSearch;
 use self::tls_handshakes::HandshakeComparison;
 use crate::ExplainableConfig;
@@ -39,6 +42,7 @@ pub struct DiffInput<'a> {
     pub configuration: &'a Configuration,
     /// The transport for load balancers that specify none.
     pub default_transport: &'a StaticServersTransport,
+    pub guards: GuardLookup<'a>,
 }
 
 /// The differences between two configurations.
@@ -46,16 +50,23 @@ pub struct DiffInput<'a> {
 pub struct ConfigDiff {
     /// One change for each pair of routers, or each host, that behaves differently.
     pub changes: Vec<RoutingChange>,
+    /// An example for each router and path that loses a guard.
+    pub lost_guards: Vec<GuardLoss>,
     /// Changed routers for which no affected request was found.
     pub no_effect_routers: BTreeSet<String>,
-    /// Whether the deadline expired, in which case there may be more changes.
+    /// Whether the search reached a limit, in which case there may be more changes.
     pub is_partial: bool,
 }
 
 impl ConfigDiff {
     /// Returns the JSON form that `ferrovia diff` and the editor report.
     pub fn to_json(&self) -> serde_json::Value {
-        serde_json::json!({"changes": self.changes, "withoutEffect": self.no_effect_routers})
+        let mut json =
+            serde_json::json!({"changes": self.changes, "withoutEffect": self.no_effect_routers});
+        if !self.lost_guards.is_empty() {
+            json["lostGuards"] = serde_json::json!(self.lost_guards);
+        }
+        json
     }
 }
 
@@ -70,10 +81,12 @@ pub fn compare_with_deadline(
     new: &DiffInput<'_>,
     deadline: Option<Instant>,
 ) -> ConfigDiff {
-    let mut comparison = ConfigDiff::default();
     let interner = SettingsInterner::default();
     let treatments =
         (EffectiveSettings::new(old, &interner), EffectiveSettings::new(new, &interner));
+    // Lost guards matter most, so they get the time first.
+    let (lost_guards, is_partial) = lost_guards::find((old, new), &treatments, deadline);
+    let mut comparison = ConfigDiff { lost_guards, is_partial, ..ConfigDiff::default() };
     comparison.changes.extend(entry_points::compare(old.explainable, new.explainable));
     let mut affected = BTreeSet::new();
     for entry_points in entry_points::pair_entry_points(old.explainable, new.explainable) {

@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use routing::index::IndexedRouter;
 use routing::rule::{ExampleRequest, ExampleRequestValues, Rule};
@@ -64,16 +65,32 @@ impl<'a> OverlapIndex<'a> {
             let paths = self.candidate_paths(entry, &host);
             paths.into_iter().map(move |path| (host.clone(), path))
         });
-        places.flat_map(|(host, path)| {
-            let near = [self.router_indexes.0, self.router_indexes.1]
-                .map(|index| index.candidate_routers(&host, &path));
-            ExampleRequestValues::from_rules(near.into_iter().flatten().flat_map(collect_rules))
-                .examples_for_path(&host, &path)
+        places.flat_map(|(host, path)| self.examples_for_path(&host, &path))
+    }
+
+    /// Returns the requests for one host and path that the routers can distinguish.
+    pub(super) fn examples_for_path(
+        &self,
+        host: &str,
+        path: &[u8],
+    ) -> impl Iterator<Item = ExampleRequest> + use<> {
+        let near = [self.router_indexes.0, self.router_indexes.1]
+            .map(|index| index.candidate_routers(host, path));
+        ExampleRequestValues::from_rules(near.into_iter().flatten().flat_map(collect_rules))
+            .examples_for_path(host, path)
+    }
+
+    /// Returns `true` if the router gets this request on either side.
+    pub(super) fn is_routed_to(&self, entry: &IndexedRouter, example: &ExampleRequest) -> bool {
+        let Some(request) = example.to_request() else { return false };
+        let connection = example.build_connection_info(&"".into());
+        [self.router_indexes.0, self.router_indexes.1].iter().any(|index| {
+            index.find(&request, &connection).is_some_and(|route| Arc::ptr_eq(route, &entry.route))
         })
     }
 
     /// Returns the hosts that a router may match, starting with those in its rule.
-    fn candidate_hosts(&self, entry: &IndexedRouter) -> impl Iterator<Item = String> {
+    pub(super) fn candidate_hosts(&self, entry: &IndexedRouter) -> impl Iterator<Item = String> {
         let (own, others): (Vec<String>, Vec<&[String]>) = match entry.rule.matched_hostnames() {
             None => {
                 (ExampleRequestValues::from_rules(collect_rules(entry)).hosts(), vec![&self.hosts])
@@ -95,7 +112,7 @@ impl<'a> OverlapIndex<'a> {
 
     /// Returns the paths that distinguish routers for `host` and that `entry` may match, starting
     /// with its own.
-    fn candidate_paths(&self, entry: &IndexedRouter, host: &str) -> Vec<Vec<u8>> {
+    pub(super) fn candidate_paths(&self, entry: &IndexedRouter, host: &str) -> Vec<Vec<u8>> {
         let mut paths = distinguishing_paths(entry);
         // There may be thousands of paths, so check only those with a prefix that the rule
         // requires.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use proxy::EntryPointSettings;
 use routing::index::IndexedRouter;
 use routing::rule::ExampleRequest;
 use routing::{Route, RouterIndex};
@@ -187,7 +188,8 @@ impl DiffSearch<'_> {
         example: &ExampleRequest,
         session: Option<&TlsSession>,
     ) -> Option<DiffExample> {
-        let question = self.build_request(example, session);
+        let question =
+            build_request(self.entry_points.1, example, session.map(|it| &it.server_name));
         let follow = |site, name: &Arc<str>| {
             let question =
                 ExplainRequest { entry_point: Some(name.to_string()), ..question.clone() };
@@ -201,34 +203,34 @@ impl DiffSearch<'_> {
         let change = RoutingChange::from_traces(question, (&was, &is), self.effective_settings)?;
         Some(DiffExample { change, host: example.host.clone(), has_same_response })
     }
+}
 
-    fn build_request(
-        &self,
-        example: &ExampleRequest,
-        session: Option<&TlsSession>,
-    ) -> ExplainRequest {
-        let scheme = if session.is_some() { "https" } else { "http" };
-        let port = match self.entry_points.1.address.port() {
-            0 => String::new(),
-            80 if session.is_none() => String::new(),
-            443 if session.is_some() => String::new(),
-            port => format!(":{port}"),
-        };
-        let (host, mut headers) = (example.authority(), example.headers.clone());
-        let server_name =
-            session.map(|session| &session.server_name).filter(|name| **name != example.host);
-        if server_name.is_some() {
-            headers.push(("Host".to_owned(), host.clone()));
-        }
-        let host = server_name.unwrap_or(&host);
-        let mark = if example.query.is_empty() { "" } else { "?" };
-        ExplainRequest {
-            method: (example.method != "GET").then(|| example.method.clone()),
-            url: format!("{scheme}://{host}{port}{}{mark}{}", example.path, example.query),
-            headers,
-            from: (!example.has_default_client()).then(|| example.client_ip.to_string()),
-            entry_point: Some(self.entry_points.1.name.to_string()),
-        }
+/// Converts an example. `server_name` is set for HTTPS.
+pub(super) fn build_request(
+    entry_point: &EntryPointSettings,
+    example: &ExampleRequest,
+    server_name: Option<&String>,
+) -> ExplainRequest {
+    let scheme = if server_name.is_some() { "https" } else { "http" };
+    let port = match entry_point.address.port() {
+        0 => String::new(),
+        80 if server_name.is_none() => String::new(),
+        443 if server_name.is_some() => String::new(),
+        port => format!(":{port}"),
+    };
+    let (host, mut headers) = (example.authority(), example.headers.clone());
+    let server_name = server_name.filter(|name| **name != example.host);
+    if server_name.is_some() {
+        headers.push(("Host".to_owned(), host.clone()));
+    }
+    let host = server_name.unwrap_or(&host);
+    let mark = if example.query.is_empty() { "" } else { "?" };
+    ExplainRequest {
+        method: (example.method != "GET").then(|| example.method.clone()),
+        url: format!("{scheme}://{host}{port}{}{mark}{}", example.path, example.query),
+        headers,
+        from: (!example.has_default_client()).then(|| example.client_ip.to_string()),
+        entry_point: Some(entry_point.name.to_string()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks that `diff` reports exactly the differences that occur when both configurations are
 //! served.
 
-use control::{EvaluatedConfig, evaluate};
+use control::{EvaluatedConfig, GuardLookup, evaluate};
 use explain::diff::{ChangeKind, DiffInput, RoutingChange, compare};
 use explain::{ExplainRequest, ExplainableConfig};
 
@@ -90,6 +90,7 @@ impl Read {
             explainable: &self.site,
             configuration: self.evaluated.configuration(),
             default_transport: &plane.static_configuration().servers_transport,
+            guards: GuardLookup::new(&self.evaluated, plane.static_configuration()),
         }
     }
 

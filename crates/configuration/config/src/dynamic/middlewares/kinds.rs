@@ -188,7 +188,17 @@ impl Middleware {
 
     /// Returns `true` if some paths are exempt from its authentication.
     pub fn has_public_paths(&self) -> bool {
-        self.oidc.as_ref().is_some_and(|it| !it.public_paths.is_empty())
+        !self.public_paths().is_empty()
+    }
+
+    /// Returns the path prefixes that are exempt from its authentication.
+    pub fn public_paths(&self) -> &[String] {
+        self.oidc.as_ref().map_or(&[], |oidc| &oidc.public_paths)
+    }
+
+    /// Returns `true` if it responds to every request with a server error.
+    pub fn is_maintenance_page(&self) -> bool {
+        self.respond.as_ref().is_some_and(|it| it.status >= 500)
     }
 
     /// Returns the request headers in which a login names the user. A route that skips the login
