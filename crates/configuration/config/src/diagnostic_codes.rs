@@ -64,6 +64,7 @@ pub const CODES: &[&str] = &[
     // Valid rules and routers that are probably wrong.
     "shadowed-router",
     "unprotected-path",
+    "exempt-proxy",
     "rule-never-matches",
     "matcher-never-matches",
     "template-in-rule",

@@ -5,6 +5,7 @@
 
 mod api_routes;
 mod certificates;
+mod exempt_proxies;
 mod exposed_api;
 mod fastcgi_scripts;
 mod middleware_chains;
@@ -44,6 +45,7 @@ impl EvaluatedConfig {
         let mut advisor = self.linter(static_configuration, updates, now);
         advisor.check_routers();
         advisor.check_api_exposure();
+        advisor.check_exempt_proxies();
         advisor.check_unused();
         advisor.check_chains();
         advisor.check_services();

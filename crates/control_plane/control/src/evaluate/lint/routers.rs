@@ -249,7 +249,7 @@ impl Linter<'_> {
 }
 
 /// Returns the plaintext and TLS router indexes, and those of all child routers.
-fn all_indexes(routes: &EntryPointRoutes) -> Vec<&RouterIndex> {
+pub(super) fn all_indexes(routes: &EntryPointRoutes) -> Vec<&RouterIndex> {
     let mut all = vec![&routes.http, &routes.https];
     let mut next = 0;
     while let Some(index) = all.get(next) {
