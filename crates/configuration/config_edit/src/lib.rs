@@ -15,6 +15,7 @@
 //! - Editing a few objects of a large file: `folding.rs`
 //! - Source excerpts: `excerpt.rs`
 
+mod emptied_allowlist;
 pub mod excerpt;
 mod expected_tree;
 mod folding;
@@ -185,6 +186,11 @@ impl Editor<'_> {
         let before = self.parse()?;
         let path = path::resolve(&before.root, self.options, &change.path)
             .map_err(|error| self.to_edit_error(error, &before))?;
+        if change.value.is_none()
+            && let Some(change) = emptied_allowlist::replacement(&before.root, &path.keys)
+        {
+            return self.apply_change(&change);
+        }
         let value = change.value.as_ref().map(|value| path.match_style(&before.root, value));
         let mut expected = before.root.clone();
         expected_tree::apply(&mut expected, &path.keys, value.as_ref())

@@ -13,6 +13,7 @@ mod cluster_objects;
 mod cluster_users;
 mod host_restrictions;
 mod large_preview;
+mod lost_guards;
 mod open_api;
 mod required_login;
 mod secrets;
