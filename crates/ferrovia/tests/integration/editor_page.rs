@@ -1,5 +1,6 @@
 //! The dashboard's editor pages in a real browser.
 
+mod access_changes;
 mod accounts_and_files;
 mod notifications;
 mod settings;

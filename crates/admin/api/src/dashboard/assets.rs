@@ -109,6 +109,7 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/waf.js" "pages/waf-allow.js" "pages/edit/waf-allow.js"
     "pages/site-monitoring.js"
     "pages/sites.js" "pages/site-checks.js" "pages/edit/certificate-upload.js"
+    "pages/edit/emptied-options.js" "pages/edit/lost-guards.js"
     "pages/edit/open-api.js" "pages/edit/site/catalog.js" "pages/edit/site/conflicts.js"
     "pages/edit/site/container-labels.js" "pages/edit/site/draft.js" "pages/edit/site/features.js"
     "pages/edit/site/hostnames.js" "pages/edit/site/page.js" "pages/edit/site/plan-middlewares.js"

@@ -30,7 +30,7 @@ impl Desk {
     }
 
     /// Delays the page's requests whose URL contains `part`, until it calls `release()`.
-    fn hold_requests(&mut self, part: &str) {
+    pub(super) fn hold_requests(&mut self, part: &str) {
         self.browser.evaluate(&format!(
             "{{ const [send, gate] = [fetch, new Promise((open) => window.release = open)];
                window.fetch = async (url, options) => {{

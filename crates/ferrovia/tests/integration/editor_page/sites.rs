@@ -22,6 +22,11 @@ impl Desk {
 
     pub(super) fn save_site(&mut self) {
         self.press("Save");
+        // A change that removes access control is not saved before its preview is shown.
+        let outcome = "document.body.innerText.match(/Add another|Not saved yet/)?.[0]";
+        if self.browser.wait_for(outcome) == "Not saved yet" {
+            self.press("Save");
+        }
         self.browser.wait_for_text("Add another");
     }
 }

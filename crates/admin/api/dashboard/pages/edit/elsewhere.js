@@ -2,6 +2,7 @@
 
 import { h, put } from "../../dom.js";
 import { mark, nothing, page } from "../../parts.js";
+import { liftedLimits, liftedLimitsWarning } from "./emptied-options.js";
 import { copier } from "./fields.js";
 import { WHY } from "./files.js";
 import { form, member } from "./form.js";
@@ -28,8 +29,16 @@ export function elsewhere(known) {
   if (isLabels) delete member(value, "loadBalancer")?.servers;
   const fields = form({ value, options, lists, prefix, always: [], changed: () => update() });
   const text = h("pre", { class: "options", tabindex: "0", "aria-label": "Configuration snippet" });
+  const warning = h("div");
   const update = () => {
     const changes = fields.changes();
+    const located = changes.map((one) => ({ ...one, path: [protocol, kind, name, ...one.path] }));
+    const lifted = liftedLimits(located, true);
+    const confirm = (isConfirmed) => (isConfirmed ? showSnippet(changes) : put(text));
+    put(warning, lifted.length ? liftedLimitsWarning(lifted, confirm) : null);
+    confirm(!lifted.length);
+  };
+  const showSnippet = (changes) => {
     const base = ["traefik", protocol, kind, name];
     put(
       text,
@@ -52,6 +61,7 @@ export function elsewhere(known) {
       "div",
       { class: "panel" },
       h("p", {}, mark("idle", "Managed externally", true), ` Defined in ${place}. Edit it there:`),
+      warning,
       text,
       h(
         "div",

@@ -1,6 +1,7 @@
 // A form for what an object is configured with. A field that is changed changes its value and no other.
 
 import { h, put } from "../../dom.js";
+import { staysWhenEmpty } from "./emptied-options.js";
 import { field, input, select } from "./fields.js";
 import { optionLabel } from "./option-labels.js";
 
@@ -309,6 +310,7 @@ function changesOf(value, rows, own = { set: [], gone: [] }) {
 
   /** Without its last value a section would go, and with `tls` HTTPS. */
   function removal(path) {
+    if (staysWhenEmpty(path)) return { path, value: [] };
     const isLast =
       path.length > 1 &&
       same([path[0]], ["tls"]) &&

@@ -1,5 +1,6 @@
 // Objects as labels of containers, which say the same as a file.
 
+import { staysWhenEmpty } from "./emptied-options.js";
 import { doubleQuoted } from "./yaml.js";
 
 /** Gives the labels of an object: pairs of name and value. Throws if they would mean something else. */
@@ -10,7 +11,7 @@ export function labels(path, value) {
     throw new Error(`Labels cannot have the name “${odd}”. Use only letters, digits, - and _.`);
   const name = path.reduce((text, key) => text + (typeof key === "number" ? `[${key}]` : `.${key}`));
   if (Array.isArray(value)) {
-    if (!value.length) return [];
+    if (!value.length) return staysWhenEmpty(path.slice(4)) ? [[name, ""]] : [];
     if (value.every((one) => typeof one !== "object")) {
       if (value.some((one) => /,|^\s|\s$/.test(one)))
         throw new Error(`Labels cannot list ${path.at(-1)} with commas or surrounding spaces.`);

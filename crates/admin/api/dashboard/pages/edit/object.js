@@ -7,6 +7,7 @@ import { written } from "../../objects.js";
 import { failure, heading, page } from "../../parts.js";
 import { ask, call, schema } from "./calls.js";
 import { elsewhere } from "./elsewhere.js";
+import { liftedLimits } from "./emptied-options.js";
 import { field, input, proposals } from "./fields.js";
 import { form, member } from "./form.js";
 import { panel, sentence } from "./panel.js";
@@ -115,6 +116,7 @@ function changeable(known) {
   const outcome = panel({
     signal,
     person,
+    findLifted: liftedLimits,
     done: () => show({ main, path, signal, person }),
     more: h("button", { type: "button", class: "button", click: remove }, "Delete…"),
   });

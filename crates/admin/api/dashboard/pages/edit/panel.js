@@ -4,8 +4,10 @@ import { h, put } from "../../dom.js";
 import { untilEnd } from "../../format.js";
 import { finding, mark, page } from "../../parts.js";
 import { call } from "./calls.js";
+import { liftedLimitsWarning, liftedMiddlewareLimits } from "./emptied-options.js";
 import { countDown } from "./keep.js";
 import { lines } from "./lines.js";
+import { lostGuardsWarning } from "./lost-guards.js";
 import { openApiWarning } from "./open-api.js";
 import { beginSave } from "./pending-save.js";
 
@@ -15,6 +17,7 @@ const PAUSE_MS = 250;
  * Makes a panel. `done` is told the answer when the change is made; `idle` stands there while there is
  * nothing to do, and `toLine` makes a button for a place in a text that is edited here. `update` takes
  * the changes, or a text that says what is missing. `verify` may throw to prevent saving.
+ * `findLifted` returns the emptied options that need a confirmation.
  */
 export function panel({
   signal,
@@ -25,6 +28,7 @@ export function panel({
   more,
   toLine,
   verify = async () => {},
+  findLifted = liftedMiddlewareLimits,
 }) {
   const mayChange = person.role !== "viewer";
   if (!mayChange) idle = "You have read-only access.";
@@ -50,7 +54,10 @@ export function panel({
   let pause = null;
   let turn = 0;
   let confirmOpenApi = false;
+  let mayLift = false;
   let isSaving = false;
+
+  const needsConfirmation = (answer) => !mayLift || (Boolean(answer.opensApi) && !confirmOpenApi);
 
   const way = (file, line, column) => (toLine ? toLine(line, column) : linkTo(file, line, column));
 
@@ -75,6 +82,9 @@ export function panel({
     seen = answer;
     publish(answer.findings);
     confirmOpenApi = false;
+    const { lostGuards } = answer.routes;
+    const lifted = findLifted(wanted ?? [], Boolean(lostGuards));
+    mayLift = !lifted.length;
     const isSame = !answer.files.length;
     put(summary, isSame ? idle : sentence(answer.summary));
     put(
@@ -82,10 +92,17 @@ export function panel({
       answer.certificates?.map(({ names, issuer, notAfter }) =>
         h("p", {}, h("b", {}, names.join(", ")), `: issued by ${issuer}, ${untilEnd(notAfter)}.`),
       ),
+      lostGuards && lostGuardsWarning(lostGuards),
+      lifted.length
+        ? liftedLimitsWarning(lifted, (isConfirmed) => {
+            mayLift = isConfirmed;
+            save.disabled = needsConfirmation(answer);
+          })
+        : null,
       answer.opensApi &&
         openApiWarning(answer.opensApi, (isConfirmed) => {
           confirmOpenApi = isConfirmed;
-          save.disabled = !isConfirmed;
+          save.disabled = needsConfirmation(answer);
         }),
       answer.closesWay
         ? mark(
@@ -96,7 +113,7 @@ export function panel({
       findings(answer.findings, toLine),
     );
     put(what, answer.lines ? lines(answer.lines) : null);
-    save.disabled = isSame || !mayChange || Boolean(answer.opensApi);
+    save.disabled = isSame || !mayChange || needsConfirmation(answer);
   }
 
   function refuse({ message, status, answer = {} }) {
@@ -138,8 +155,11 @@ export function panel({
   /** Returns the API's response, or nothing if the panel shows why it has not saved. */
   async function commit() {
     const changes = wanted;
+    const wasShown = Boolean(seen);
     const shown = changes && (seen ?? (await look()));
-    if (!shown?.files.length || (shown.opensApi && !confirmOpenApi)) return;
+    if (!shown?.files.length || needsConfirmation(shown)) return;
+    if (shown.routes.lostGuards && !wasShown)
+      return void put(summary, "Not saved yet. Review the warning, and confirm with the button.");
     showSaving();
     try {
       await verify();

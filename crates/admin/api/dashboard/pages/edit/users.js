@@ -124,11 +124,17 @@ export function show({ main, signal, person }) {
           placeholder: "unchanged",
         }),
       ),
-      field("Allowed hosts", input("hosts", { placeholder: "all", value: hosts?.join(", ") })),
+      field(
+        "Allowed hosts",
+        input("hosts", { placeholder: hosts ? null : "all", value: hosts?.join(", ") }),
+      ),
+      hosts
+        ? h("label", { class: "check" }, input("all", { type: "checkbox" }), "Allow all hosts")
+        : null,
       role === "owner" ? confirmation() : null,
     ];
     const send = async (elements) => {
-      const limits = allowedHosts(elements.hosts.value, role);
+      const limits = editedHosts(elements, role, hosts);
       const password = elements.password.value || undefined;
       const currentPassword = elements.own?.value || undefined;
       await call(["users"], { name, password, currentPassword, hosts: limits }, signal);
@@ -175,6 +181,16 @@ function allowedHosts(text, role) {
   if (hosts.length && role !== "editor")
     throw new Error("Allowed hosts limit only editors. Clear the field, or choose that role.");
   return hosts.length ? hosts : null;
+}
+
+/** Returns the new limit, `null` to lift it, or `undefined` to keep it. */
+function editedHosts({ hosts, all }, role, old) {
+  if (all?.checked) return null;
+  if (hosts.value === (old ?? []).join(", ")) return undefined;
+  const limit = allowedHosts(hosts.value, role);
+  if (old && !limit)
+    throw new Error("Enter a host, or select “Allow all hosts”. To allow none, choose Viewer.");
+  return limit ?? undefined;
 }
 
 const roles = (current, label, change) =>
