@@ -40,7 +40,8 @@ http:
       rule: Host(`galaxy.example.org`)
       service: galaxy
       tls: {certResolver: dns}
-    # Clients in the developers' network get the staging server, on every site.
+    # Clients in the developers' network get the staging server, on every site. This router has none
+    # of a site's middlewares: if you add access control to a site, repeat it here.
     staging:
       entryPoints: [websecure]
       rule: 'ClientIP(`192.0.2.128/28`) && HostRegexp(`^(.+\.)?galaxy\.example\.org$`) && !Host(`proxy.galaxy.example.org`)'
