@@ -299,6 +299,8 @@ impl Site {
                 ("routers", _) => settings["service"] = "misspelled".into(),
                 // No text would be left that leads to the guard.
                 ("services", _) if !may_remove => settings["description"] = json!({"a": "b"}),
+                // A denial without a readable status is no guard.
+                _ if !may_remove && settings.get("respond").is_some() => {}
                 (_, 1) => misspell_key(settings, &mut self.random),
                 (_, choice) if choice == 2 || !may_remove => corrupt_values(settings),
                 _ => _ = self.protected.remove(index),

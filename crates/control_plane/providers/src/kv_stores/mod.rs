@@ -15,6 +15,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::decode::ldap_allowlists::is_allowlist;
 use config::decode_dynamic::DecodedConfig;
 use config::labels::decode_keys;
 use config::static_config::{Consul, Etcd, Redis, ZooKeeper};
@@ -195,8 +196,10 @@ impl<S: KvStore> KvWatcher<S> {
         let mut unreadable = Vec::new();
         let place = |name: &str| SourceLocation::without_line(format!("{} {name}", self.key_label));
         // Traefik ignores empty values in Redis. In other stores they enable a section.
-        let counts = |(_, value): &&(String, Vec<u8>)| {
-            self.key_label != REDIS_KEY_LABEL || !value.is_empty()
+        let counts = |(name, value): &&(String, Vec<u8>)| {
+            let keys = name.trim_end_matches("/0").rsplit('/');
+            let is_emptied_list = || matches!(Vec::from_iter(keys)[..], [key, section, ..] if is_allowlist(section, key));
+            self.key_label != REDIS_KEY_LABEL || !value.is_empty() || is_emptied_list()
         };
         let missing = pairs.iter().filter(|pair| !counts(pair) && !pair.0.ends_with('/'));
         let missing: Vec<Diagnostic> = missing
