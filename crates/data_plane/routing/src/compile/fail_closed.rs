@@ -5,7 +5,7 @@
 //! requests if it has an [access check](config::protection::AccessCheck), or a router below it has one.
 
 use std::cell::OnceCell;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
@@ -15,7 +15,7 @@ use exchange::{Exchange, InternalService, LocalFuture, Preview, Response, ready}
 use http::StatusCode;
 use telemetry::ReasonCode;
 
-use super::{CompileInput, MergedObjects};
+use super::{CompileInput, MergedObjects, RuntimeStatus};
 use crate::index::IndexedRouter;
 use crate::{RouterIndex, Service, ServiceKind, qualify};
 
@@ -35,9 +35,29 @@ impl<'a> ProtectedRouters<'a> {
         self.model.router_protection(name, router).restricts_access() || self.must_stay(name)
     }
 
+    /// Removes the closed routers that protect nothing, so that a fallback serves their requests.
+    pub(super) fn drop_redundant(
+        &self,
+        https: RouterIndex,
+        built: &BTreeSet<String>,
+        runtime: &mut RuntimeStatus,
+    ) -> RouterIndex {
+        let mut redundant = Vec::new();
+        for name in built {
+            if https.router(name).is_some_and(|entry| &*entry.route.service_name == NAME)
+                && self.is_redundant(name, &https)
+                && let Some(info) = runtime.routers.get_mut(name)
+            {
+                info.fails_closed = false;
+                redundant.push(name);
+            }
+        }
+        if redundant.is_empty() { https } else { https.with_changes(redundant, Vec::new()) }
+    }
+
     /// Returns `true` if a closed router only requires a client certificate, and all routers that
     /// would take its requests require the same one.
-    pub(super) fn is_redundant(&self, name: &str, index: &RouterIndex) -> bool {
+    fn is_redundant(&self, name: &str, index: &RouterIndex) -> bool {
         let protection = self.model.protection(ConfigObjectKind::Router, name);
         let ([check], Some(closed)) = (&protection.checks[..], index.router(name)) else {
             return false;

@@ -20,6 +20,7 @@ mod nesting_limits;
 mod nginx_service;
 mod protection;
 mod remaining_router_errors;
+mod route_settings;
 mod router_plan;
 mod router_tree;
 mod routers;

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use config::dynamic::{Router, TraceVerbosity};
+use config::dynamic::Router;
 use exchange::{CapacityLimitedService, ChainOwner};
 use foldhash::HashMap;
-use telemetry::EnabledObservers;
 
 use super::effective_settings::effective_priority;
 use super::error::CompileError;
 use super::fail_closed::{self, ProtectedRouters};
 use super::middlewares::MiddlewareBuilder;
+use super::route_settings::{cert_resolver, has_gateway_listener, observability};
 use super::router_plan::RouterPlan;
 use super::router_tree::{NO_TARGET_MESSAGE, RouterTree, invalid_router};
 use super::runtime_status::{ObjectStatus, RouterInfo, RuntimeStatus};
@@ -71,7 +71,7 @@ pub(super) fn build<'a>(
         let empty = RouterIndex::default();
         let plain = old.map_or(&empty, |old| &old.http).with_changes(&plan.dirty_routers, plain);
         let secure = old.map_or(&empty, |old| &old.https).with_changes(&plan.dirty_routers, secure);
-        let secure = builder.drop_redundant(secure, &roots, runtime);
+        let secure = builder.protected.drop_redundant(secure, &plan.dirty_routers, runtime);
         let (tls, gateway_hostnames) =
             (Arc::clone(&binding.settings), binding.gateway_hostnames.clone());
         let built = CompiledEntryPoint { http: plain, https: secure, tls, gateway_hostnames };
@@ -270,27 +270,6 @@ impl<'a> Builder<'_, 'a> {
         (http, https)
     }
 
-    /// Removes the closed routers that protect nothing, so that a fallback serves their requests.
-    fn drop_redundant(
-        &self,
-        index: RouterIndex,
-        roots: &[&Root],
-        runtime: &mut RuntimeStatus,
-    ) -> RouterIndex {
-        let mut redundant = Vec::new();
-        for root in roots {
-            let entry = index.router(&root.name);
-            if entry.is_some_and(|entry| entry.route.tls_options.is_none())
-                && self.protected.is_redundant(&root.name, &index)
-                && let Some(info) = runtime.routers.get_mut(&root.name)
-            {
-                info.fails_closed = false;
-                redundant.push(root.name.to_string());
-            }
-        }
-        if redundant.is_empty() { index } else { index.with_changes(&redundant, Vec::new()) }
-    }
-
     /// Returns a router's effective TLS options, or `None` if the router is disabled.
     fn resolve_tls_options<'o>(
         &self,
@@ -485,32 +464,6 @@ impl<'a> Builder<'_, 'a> {
             )));
         }
         Ok(RouterIndex::build(entries))
-    }
-}
-
-fn has_gateway_listener(router: &Router) -> bool {
-    router.tls.as_ref().is_some_and(|tls| tls.listener.is_some())
-}
-
-fn cert_resolver(router: &Router) -> Option<Arc<str>> {
-    let tls = router.tls.as_ref().filter(|tls| !tls.cert_resolver.is_empty());
-    tls.map(|tls| tls.cert_resolver.as_str().into())
-}
-
-/// Returns a router's observability settings. Entry point defaults are already applied.
-fn observability(name: &str, router: &Router) -> EnabledObservers {
-    let default = EnabledObservers::default();
-    let owner = if router.service.contains('@') { &router.service } else { name };
-    let is_internal = owner.ends_with("@internal");
-    let Some(settings) = &router.observability else {
-        return EnabledObservers { is_internal, ..default };
-    };
-    EnabledObservers {
-        access_logs: settings.access_logs.unwrap_or(default.access_logs),
-        metrics: settings.metrics.unwrap_or(default.metrics),
-        tracing: settings.tracing.unwrap_or(default.tracing),
-        has_detailed_traces: settings.trace_verbosity == Some(TraceVerbosity::Detailed),
-        is_internal,
     }
 }
 
