@@ -69,7 +69,7 @@ pub(crate) struct ProcessState {
     /// Requests to retry or renew a certificate.
     renewals: RenewalRequests,
     /// The roots of `local` certificate resolvers.
-    local_ca: LocalCa,
+    pub(crate) local_ca: LocalCa,
     /// The results of site checks.
     pub(crate) probes: Arc<StatusProbes>,
     /// The configuration received through the REST provider.

@@ -43,10 +43,14 @@ impl RevisionFindings {
             if has_lasted {
                 let message =
                     format!("data nodes do not get its version of {}", config.held_back.join(", "));
-                add(
-                    Diagnostic::warning("revision-held-back", message),
-                    "give it the current files, or run `ferrovia cluster publish` on it",
-                );
+                let hint = match config.held_back.iter().all(|it| it.ends_with("@local-ca")) {
+                    true => {
+                        "data nodes keep the exported root: start a node that has it, or run \
+                         `ferrovia ca select` with the new one"
+                    }
+                    false => "give it the current files, or run `ferrovia cluster publish` on it",
+                };
+                add(Diagnostic::warning("revision-held-back", message), hint);
             }
         }
         found

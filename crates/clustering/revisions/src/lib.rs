@@ -36,7 +36,7 @@ pub use self::blobs::sha256_hex;
 pub use self::conflicts::OpenConflict;
 pub use self::garbage::GarbageCollector;
 pub use self::pending::{LOG_LENGTH_MAX, PendingEdits};
-pub use self::references::object_path;
+pub use self::references::{object_path, written_references};
 pub use self::repository::{Draft, Head, Repository, StorePolicy};
 pub use self::revision::{
     Change, Edit, EditRef, FileState, Lineage, LostEdit, Revision, VersionVector,

@@ -24,12 +24,23 @@ pub(crate) fn list_objects(configuration: &Configuration) -> BTreeSet<ObjectId> 
 
 /// Returns the objects that one refers to, whether or not they exist.
 pub(crate) fn references(configuration: &Configuration, kind: Kind, name: &str) -> Vec<ObjectId> {
+    let written = written_references(configuration, kind, name).into_iter();
+    let local =
+        written.map(|(kind, name)| (kind, name.strip_suffix("@file").unwrap_or(&name).to_owned()));
+    // The default TLS options exist without a definition.
+    local.filter(|(kind, name)| (*kind, name.as_str()) != (Kind::TlsOptions, "default")).collect()
+}
+
+/// Returns the references of an object of any provider, as they are written.
+pub fn written_references(
+    configuration: &Configuration,
+    kind: Kind,
+    name: &str,
+) -> Vec<(Kind, String)> {
     let Configuration { http, tcp, udp, .. } = configuration;
     let mut found = Vec::new();
     let mut add = |kind: Kind, name: &str| {
-        let name = name.strip_suffix("@file").unwrap_or(name);
-        // The default TLS options exist without a definition.
-        if !name.is_empty() && (kind, name) != (Kind::TlsOptions, "default") {
+        if !name.is_empty() {
             found.push((kind, name.to_owned()));
         }
     };

@@ -33,6 +33,10 @@ pub struct MergedProviderConfig {
     pub owners: Arc<ObjectOwners>,
     /// Set if its sources disagree on a name: see [`Self::resolve_conflicts`].
     pub conflicts: Option<ConflictingSources>,
+    /// The last known containers of Docker hosts that have stopped responding.
+    pub outdated_sources: Vec<Arc<DecodedConfig>>,
+    /// The Docker hosts that have never responded.
+    pub unseen_hosts: Vec<String>,
     /// The entry points that the provider requests.
     pub entry_points: EntryPointsByName,
     /// The sources, if they are local files.
@@ -55,6 +59,8 @@ impl MergedProviderConfig {
             duplicate_policy: DuplicateNamePolicy::Conflict,
             owners: Arc::default(),
             conflicts: None,
+            unseen_hosts: Vec::new(),
+            outdated_sources: Vec::new(),
             entry_points: EntryPointsByName::new(),
             local_sources: None,
             is_partial: false,

@@ -72,6 +72,10 @@ pub struct UnmergedProviderConfig {
     pub service_names: HashMap<Arc<str>, String>,
     /// The Docker host of each source, if there are several. Container names are unique per host.
     pub hosts: HashMap<Arc<str>, String>,
+    /// The Docker hosts that have stopped responding. Their sources are the last known ones.
+    pub silent_hosts: HashSet<String>,
+    /// The Docker hosts that have never responded.
+    pub unseen_hosts: Vec<String>,
     /// Sources that a catalog lists, even if they are unhealthy or not exposed. If `sources` lacks
     /// one, it is not retained as lost.
     pub listed_sources: HashSet<String>,

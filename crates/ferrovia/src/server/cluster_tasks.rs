@@ -32,12 +32,14 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
         let lacks_files = move |state: &control::ControlPlaneState| {
             editor.get().is_some_and(|it| it.has_only_replicated_files(state))
         };
+        let local_ca = process.local_ca.clone();
         tokio::spawn(data_node::run_publisher(
             cluster.clone(),
             state,
             challenges,
             overrides,
             lacks_files,
+            move || local_ca.trust_by_common_name(),
         ));
         let caches = Arc::clone(&process.on_demand_certs);
         cluster.set_certificate_handler(Arc::new(move |path: String| {

@@ -13,6 +13,8 @@ use super::commit::Commit;
 use super::output::{
     FILE_PROVIDER, ProviderOutput, SourceKind, is_derived, is_shared, object_kind, split_object_key,
 };
+use super::tree::{ABSENT, fingerprint};
+use super::vote::Claim;
 
 impl Commit<'_> {
     pub(super) fn apply_agreement(&mut self) {
@@ -23,32 +25,23 @@ impl Commit<'_> {
             || abstentions.iter().any(|provider| SourceKind::of(provider) != SourceKind::Resolver);
         abstentions.extend(self.output.failing_providers.iter().map(String::as_str));
         let last_missed = self.last_missed_revisions();
-        // A file wins whole. A certificate that it lists is a file of its own.
-        let file_of =
-            |key: &str| self.file_of(key).filter(|_| split_object_key(key).1 != "tls.certificates");
-        let contradicted =
-            divergences.iter().filter(|(key, own)| self.is_contradicted(key, own.value));
-        let disputed_files: BTreeSet<_> =
-            contradicted.filter_map(|(key, _)| file_of(key)).collect();
-        let wins = |key: &str, own: &Divergence| {
+        let is_candidate = |key: &str, own: &Divergence| {
             let provider = split_object_key(key).0;
             let abstains = self.output.failing_providers.contains(provider)
                 || abstentions.contains(provider) && (self.is_loss(key) || is_derived(key))
+                || self.output.outdated_keys.contains(key)
                 || lacks_routes && self.is_dependent_loss(key);
-            !abstains
-                && self.is_later_than_head(key, own, last_missed.get(provider).copied())
-                && !self.is_contradicted(key, own.value)
-                && file_of(key).is_none_or(|file| !disputed_files.contains(&file))
+            !abstains && self.is_later_than_head(key, own, last_missed.get(provider).copied())
         };
-        let winners = divergences.iter().filter(|(key, own)| wins(key, own));
-        let winners: Vec<String> = winners.map(|(key, _)| key.clone()).collect();
+        let candidates = divergences.iter().filter(|(key, own)| is_candidate(key, own));
+        let candidates = candidates.map(|(key, _)| key.clone()).collect();
         let configured = self.output.configured_providers.iter();
         let catalogs =
             configured.filter(|provider| SourceKind::of(provider) == SourceKind::Catalog);
         let providers = self.output.digests.keys().chain(catalogs);
         let voting = providers.filter(|provider| !abstentions.contains(provider.as_str()));
         self.checkout.voting_providers = voting.cloned().collect();
-        for key in winners {
+        for key in self.settle_disputes(&candidates) {
             self.overwrite(&key);
         }
     }
@@ -83,8 +76,20 @@ impl Commit<'_> {
             || is_protected == Some(true)
     }
 
-    pub(super) fn is_contradicted(&self, key: &str, value: u64) -> bool {
+    pub(super) fn is_contradicted(&self, key: &str) -> bool {
+        let value = fingerprint(self.own(key));
         self.votes.iter().any(|vote| vote.contradicts(key, value, &self.output.digests))
+    }
+
+    pub(super) fn differs_on_all_nodes(&self, key: &str) -> bool {
+        let claims = [Claim::Defined, Claim::Value(ABSENT)];
+        self.votes
+            .iter()
+            .all(|vote| claims.iter().any(|it| vote.accepts(key, *it, &self.output.digests)))
+    }
+
+    pub(super) fn is_unanimous(&self, key: &str, claim: Claim) -> bool {
+        self.votes.iter().all(|vote| vote.accepts(key, claim, &self.output.digests))
     }
 
     /// Returns `true` if this node's value is the one that it would have without the object's source.

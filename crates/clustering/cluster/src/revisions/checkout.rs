@@ -20,6 +20,13 @@ pub(super) struct Checkout {
     /// `None` if an earlier release made the read.
     pub(super) file_versions: Option<BTreeMap<FileId, u64>>,
     pub(super) failed_files: BTreeSet<String>,
+    pub(super) unseen_hosts: BTreeSet<String>,
+    /// The containers that it has just restored after another node removed them.
+    #[serde(skip)]
+    pub(super) revived_keys: BTreeSet<String>,
+    /// The IDs of its [claims](super::vote::Claim), apart from its values.
+    #[serde(skip)]
+    pub(super) claims: BTreeSet<u64>,
     /// The providers on which the node does not abstain.
     pub(super) voting_providers: BTreeSet<String>,
     /// Whether the node has run an earlier release, so that its first read is no new deployment.

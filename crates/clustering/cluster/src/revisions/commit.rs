@@ -3,7 +3,7 @@
 //! A node that had the head's version of an object commits its change at once. It records any other
 //! difference with its order, which comes from events, and `agreement.rs` decides on it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::access_rules::is_weaker;
@@ -13,7 +13,7 @@ use super::output::{
     split_object_key,
 };
 use super::tree::{CommitId, ConfigObject, Entry, HISTORY_MAX, Lineage, Revision, fingerprint};
-use super::vote::Vote;
+use super::vote::{Claim, VALUES_MAX, Vote};
 
 /// A commit in preparation.
 pub(super) struct Commit<'a> {
@@ -25,10 +25,10 @@ pub(super) struct Commit<'a> {
     pub(super) checkout: Checkout,
     /// The providers in which the node only follows a running peer through changes that it has missed.
     replaying: BTreeSet<&'a str>,
-    /// The keys that get this node's value.
-    writes: BTreeSet<String>,
-    /// Whether it replaces a value that this node never had.
-    pub(super) is_contested: bool,
+    /// The head's new values.
+    pub(super) writes: BTreeMap<String, Option<ConfigObject>>,
+    /// The keys whose value in the head this node never had.
+    overwritten: Vec<String>,
 }
 
 impl<'a> Commit<'a> {
@@ -42,9 +42,17 @@ impl<'a> Commit<'a> {
             digests: output.digests.clone(),
             file_versions: Some(output.files.versions.clone()),
             failed_files: output.files.failed.clone(),
+            unseen_hosts: output.unseen_hosts.clone(),
+            revived_keys: &before.revived_keys - &output.outdated_keys,
+            claims: output
+                .outdated_keys
+                .iter()
+                .take(VALUES_MAX)
+                .map(|key| Claim::Outdated.id(key))
+                .collect(),
             ..Checkout::default()
         };
-        let writes = BTreeSet::new();
+        let writes = BTreeMap::new();
         let mut commit = Self {
             head,
             output,
@@ -53,7 +61,7 @@ impl<'a> Commit<'a> {
             checkout,
             replaying: BTreeSet::new(),
             writes,
-            is_contested: false,
+            overwritten: Vec::new(),
         };
         commit.replaying = commit.find_replaying_providers();
         let removed = head.objects().filter(|(key, _)| !output.objects.contains_key(*key));
@@ -75,11 +83,18 @@ impl<'a> Commit<'a> {
         }
         commit.apply_changes(&changes);
         commit.apply_agreement();
+        // The node had lost the host already, and had not noticed yet.
+        for key in before.revived_keys.intersection(&output.outdated_keys) {
+            commit.substitute(key, None);
+        }
+        commit.keep_certificates_in_use();
+        commit.keep_trusted_roots();
         // A router's access control also changes with its middlewares.
         if !commit.writes.is_empty() {
             reclassified
                 .retain(|key| commit.checkout.divergences.is_empty() || !commit.exposes(key));
-            commit.writes.extend(reclassified.into_iter().map(str::to_owned));
+            reclassified.retain(|key| !commit.writes.contains_key(*key));
+            reclassified.into_iter().for_each(|key| commit.write(key));
         }
         let initial = commit.checkout.divergences.keys().filter(|key| commit.is_initial(key));
         commit.checkout.initial_keys = initial.cloned().collect();
@@ -107,7 +122,7 @@ impl<'a> Commit<'a> {
     fn read_first(&mut self, key: &str) {
         let may_add = self.head.is_empty() || !is_deployed(split_object_key(key).0);
         if may_add && self.head.get(key).is_none() {
-            self.writes.insert(key.to_owned());
+            self.write(key);
             return;
         }
         let mut own = self.received_now(key, 0);
@@ -125,7 +140,10 @@ impl<'a> Commit<'a> {
         let received = self.received_now(key, last.version);
         let adds_protection =
             is_weaker(key, entry.and_then(|entry| entry.object.as_ref()), self.own(key));
-        if received.value != last.value {
+        let is_outdated = self.output.outdated_keys.contains(key);
+        if is_outdated && (received.value == last.value || self.is_contradicted(key)) {
+            self.hold(key, Divergence::behind(received.value, last.version));
+        } else if received.value != last.value {
             if self.replaying.contains(provider) {
                 let version = self.find_replaced(key, &last).unwrap_or(last.version);
                 self.hold(key, Divergence::behind(received.value, version));
@@ -139,8 +157,8 @@ impl<'a> Commit<'a> {
             }
         } else if last.order == Order::Concurrent {
             if adds_protection {
-                self.writes.insert(key.to_owned());
-            } else if self.is_contradicted(key, last.value) || self.exposes(key) {
+                self.write(key);
+            } else if self.is_contradicted(key) || self.exposes(key) {
                 self.hold(key, Divergence::behind(last.value, last.version));
             } else {
                 // The node that wrote the winner may never come back to correct it.
@@ -154,6 +172,7 @@ impl<'a> Commit<'a> {
         {
             // A container that has stopped on another node's engine still runs on this one's.
             self.overwrite(key);
+            self.checkout.revived_keys.insert(key.to_owned());
         } else {
             self.hold(key, last);
         }
@@ -173,11 +192,12 @@ impl<'a> Commit<'a> {
                 waiting.insert(provider);
             }
         }
-        // A file that already failed at the last read cannot explain what is gone since.
+        // A source that already failed at the last read cannot explain what is gone since.
         let files = &self.output.files;
         let has_lost_files =
             files.may_have_vanished || !files.failed.is_subset(&self.before.failed_files);
-        let mut lacks_routes = !self.output.borrowed_providers.is_empty();
+        let has_lost_hosts = !self.output.unseen_hosts.is_subset(&self.before.unseen_hosts);
+        let mut lacks_routes = has_lost_hosts || !self.output.borrowed_providers.is_empty();
         for key in changes {
             let provider = split_object_key(key).0;
             let is_unreliable = match provider {
@@ -193,12 +213,18 @@ impl<'a> Commit<'a> {
             let provider = split_object_key(key).0;
             let version = self.head.get(key).map_or(0, |entry| entry.lineage.version);
             let received = self.received_now(key, version);
+            let is_unseen = has_lost_hosts
+                && SourceKind::of(provider) == SourceKind::Engine
+                && self.may_lack(key);
             if self.replaying.contains(provider) && is_deployed(provider) {
                 self.hold(key, Divergence::behind(received.value, version));
-            } else if waiting.contains(provider) || lacks_routes && self.is_dependent_loss(key) {
+            } else if is_unseen
+                || waiting.contains(provider)
+                || lacks_routes && self.is_dependent_loss(key)
+            {
                 self.hold(key, received);
             } else {
-                self.writes.insert((*key).to_owned());
+                self.write(key);
             }
         }
     }
@@ -219,6 +245,8 @@ impl<'a> Commit<'a> {
             match self.find_replaced(key, last) {
                 Some(_) if *key == digest_key(provider) => replayed_whole.insert(provider),
                 _ if is_derived(key) => continue,
+                // It is a value per node if no peer has the head's either.
+                Some(_) if self.differs_on_all_nodes(key) => continue,
                 Some(_) => replayed.insert(provider),
                 None => novel.insert(provider),
             };
@@ -299,17 +327,46 @@ impl<'a> Commit<'a> {
     }
 
     pub(super) fn exposes(&self, key: &str) -> bool {
-        is_weaker(key, self.own(key), self.head.get(key).and_then(|it| it.object.as_ref()))
+        is_weaker(key, self.own(key), self.head.object(key))
     }
 
     fn hold(&mut self, key: &str, divergence: Divergence) {
         self.checkout.divergences.insert(key.to_owned(), divergence);
     }
 
+    fn write(&mut self, key: &str) {
+        self.writes.insert(key.to_owned(), self.own(key).cloned());
+    }
+
+    /// Cancels any change to an object. This node's value waits.
+    pub(super) fn keep_head(&mut self, key: &str) {
+        self.substitute(key, self.head.object(key).cloned());
+    }
+
+    /// Gives the head a value that may not be this node's, which then waits.
+    pub(super) fn substitute(&mut self, key: &str, object: Option<ConfigObject>) {
+        if object.as_ref() == self.own(key) {
+            self.checkout.divergences.remove(key);
+        } else if !self.checkout.divergences.contains_key(key) {
+            let version = self.head.get(key).map_or(0, |entry| entry.lineage.version);
+            self.hold(key, self.received_now(key, version));
+        }
+        if object.as_ref() == self.head.object(key) {
+            self.writes.remove(key);
+        } else {
+            self.writes.insert(key.to_owned(), object);
+        }
+    }
+
+    /// Returns `true` if it replaces a value that this node never had.
+    pub(super) fn is_contested(&self) -> bool {
+        self.overwritten.iter().any(|key| !is_derived(key) && self.writes.contains_key(key))
+    }
+
     pub(super) fn overwrite(&mut self, key: &str) {
-        self.is_contested |= !is_derived(key);
+        self.overwritten.push(key.to_owned());
         self.checkout.divergences.remove(key);
-        self.writes.insert(key.to_owned());
+        self.write(key);
     }
 
     /// Returns the new head, and this node's differences from it.
@@ -323,7 +380,7 @@ impl<'a> Commit<'a> {
         }
         header.number += 1;
         let commit = self.output.digests.values().fold(0, |all, it| all ^ it);
-        let changes = self.writes.iter().map(|key| {
+        let changes = self.writes.iter().map(|(key, object)| {
             // A dropped tombstone had no higher version than the horizon.
             let (mut version, mut history) = (header.horizon, Vec::new());
             if let Some(old) = self.head.get(key) {
@@ -331,7 +388,7 @@ impl<'a> Commit<'a> {
                 history.push((version, old.value()));
                 history.drain(..history.len().saturating_sub(HISTORY_MAX));
             }
-            let file = match self.own(key) {
+            let file = match object {
                 Some(_) => self.output.files.by_key.get(key).copied(),
                 None => self.head_file(key),
             };
@@ -342,7 +399,7 @@ impl<'a> Commit<'a> {
                 is_tentative: false,
                 history,
             };
-            let entry = Entry::new(key.as_str().into(), self.own(key).cloned(), lineage);
+            let entry = Entry::new(key.as_str().into(), object.clone(), lineage);
             (Arc::clone(&entry.key), Some(entry))
         });
         let changes = changes.collect();

@@ -48,6 +48,8 @@ pub(super) struct Writer {
     stored_rules: Arc<StoredRules>,
     file: LogFile,
     contested_since: Option<Instant>,
+    /// When a key was last added to the checkout's `revived_keys`.
+    revived_at: Option<Instant>,
     is_starting: bool,
     /// The peers that refused a connection at the last read, until it is committed.
     stopped_peers: BTreeSet<String>,
@@ -148,6 +150,7 @@ impl Writer {
             stored_rules: Arc::default(),
             file,
             contested_since: None,
+            revived_at: None,
             is_starting: true,
             stopped_peers: BTreeSet::new(),
         }
@@ -191,16 +194,22 @@ impl Writer {
         self.graft_stored_rules();
         let awaits_head = self.head.is_empty() && peers.iter().any(|it| !it.digests.is_empty());
         let Some(output) = self.output.as_ref().filter(|_| !awaits_head) else { return false };
+        if self.revived_at.take_if(|at| now - *at > SILENT_HOST_TIMEOUT).is_some() {
+            self.checkout.revived_keys.clear();
+        }
         let base = self.commit_base();
         let mut commit = Commit::prepare(&base, &self.checkout, output, peers);
         if is_overwrite {
             commit.overwrite_all();
         }
         if may_wait
-            && commit.is_contested
+            && commit.is_contested()
             && now - *self.contested_since.get_or_insert(now) < CONTESTED_DELAY
         {
             return false;
+        }
+        if !commit.checkout.revived_keys.is_subset(&self.checkout.revived_keys) {
+            self.revived_at = Some(now);
         }
         (self.head, self.checkout) = commit.finish();
         self.contested_since = None;
@@ -381,3 +390,5 @@ const EARLIER_HEADS_MAX: usize = 16;
 /// Nodes sample a changing source at different moments. The delay lets the slower one catch up
 /// instead of committing a state that the faster one has skipped. It also covers a heartbeat.
 const CONTESTED_DELAY: Duration = Duration::from_secs(2);
+/// The Docker provider notices a silent host within 25 s.
+const SILENT_HOST_TIMEOUT: Duration = Duration::from_secs(30);

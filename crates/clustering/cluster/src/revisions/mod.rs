@@ -6,15 +6,19 @@
 //!
 //! - Without I/O: `tree.rs`, `merge.rs`, `delta.rs`; `checkout.rs` and `commit.rs` decide what a
 //!   control node's providers change, and `agreement.rs` what wins by the nodes' votes (`vote.rs`)
+//! - What a difference between nodes holds back: `disputes.rs`, `dependencies.rs`, `certificates.rs`
 //! - On disk and on the wire: `log_file.rs`, `transfer.rs`, `seal.rs`
 //! - In the replicated store: `access_rules.rs`
 //! - Control nodes: `head.rs`, `peer_sync.rs`. Data nodes: `follower.rs`
 
 pub(crate) mod access_rules;
 mod agreement;
+mod certificates;
 mod checkout;
 mod commit;
 mod delta;
+mod dependencies;
+mod disputes;
 pub(crate) mod follower;
 pub(crate) mod head;
 mod log_file;

@@ -24,7 +24,15 @@ pub struct ProviderOutput {
     pub failing_providers: BTreeSet<String>,
     /// The failing providers that have never delivered. The output has none of their objects.
     pub borrowed_providers: BTreeSet<String>,
+    /// The Docker hosts that this process has never reached.
+    pub unseen_hosts: BTreeSet<String>,
+    /// The objects from Docker hosts that have stopped responding.
+    pub outdated_keys: BTreeSet<String>,
     pub files: LoadedFiles,
+    /// The common name of each known root of the local CA, and whether it is exported or selected.
+    pub local_roots: BTreeMap<String, bool>,
+    /// Unix seconds. It only decides whether a certificate has expired.
+    pub read_at: i64,
     /// The ACME challenges that a node with these objects can respond to.
     pub ready_challenges: Value,
 }

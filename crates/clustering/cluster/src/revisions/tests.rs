@@ -1,4 +1,8 @@
+mod differences;
 mod histories;
+mod inputs;
+mod network;
+mod simulation;
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
+use config::dynamic::Configuration;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use twox_hash::XxHash64;
 
 use super::output::FileId;
@@ -28,6 +30,12 @@ impl ConfigObject {
 
     pub fn content(&self) -> &Bytes {
         &self.content
+    }
+
+    /// Returns `None` unless this is a part of the dynamic configuration.
+    pub(super) fn decode(&self) -> Option<Configuration> {
+        let fragment: Value = serde_json::from_slice(&self.content).ok()?;
+        config::decode::json::decode(fragment.get("configuration")?).ok()
     }
 }
 
@@ -166,6 +174,10 @@ impl Revision {
 
     pub(super) fn get(&self, key: &str) -> Option<&Arc<Entry>> {
         self.buckets[bucket_index(key)].entries.get(key)
+    }
+
+    pub(super) fn object(&self, key: &str) -> Option<&ConfigObject> {
+        self.get(key)?.object.as_ref()
     }
 
     pub(super) fn with_changes(&self, header: Header, changes: Vec<Change>) -> Self {

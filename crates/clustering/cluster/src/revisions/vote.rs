@@ -22,8 +22,8 @@ pub(super) struct Vote {
     pub(super) is_starting: bool,
     /// The providers on which it does not abstain. Earlier releases vote on those in `digests`.
     pub(super) providers: Option<BTreeSet<String>>,
-    /// Its values that differ from its head, unless they are too many. With them, a file that each
-    /// node has its own version of holds back no other.
+    /// The IDs of its claims about the objects in which it differs from its head, unless they are
+    /// too many. With them, a value per node holds back no other.
     values: BTreeSet<u64>,
     /// Whether it has refused a connection, although its last heartbeat still counts.
     #[serde(skip)]
@@ -34,7 +34,10 @@ impl Vote {
     pub(super) fn new(checkout: &Checkout) -> Self {
         let mut by_provider: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for (key, own) in &checkout.divergences {
-            by_provider.entry(split_object_key(key).0).or_default().push(value_id(key, own.value));
+            by_provider
+                .entry(split_object_key(key).0)
+                .or_default()
+                .push(Claim::Value(own.value).id(key));
         }
         by_provider.retain(|provider, values| {
             checkout.voting_providers.contains(*provider) && values.len() <= VALUES_MAX
@@ -43,7 +46,7 @@ impl Vote {
             digests: checkout.digests.clone(),
             is_joining: checkout.is_joining(),
             providers: Some(checkout.voting_providers.clone()),
-            values: by_provider.into_values().flatten().collect(),
+            values: by_provider.into_values().flatten().chain(checkout.claims.clone()).collect(),
             ..Self::default()
         }
     }
@@ -59,14 +62,38 @@ impl Vote {
 
     /// Returns `true` if this node stands for another value of one object of the output in `digests`.
     pub(super) fn contradicts(&self, key: &str, value: u64, digests: &ProviderDigests) -> bool {
-        self.is_starting
-            || self.differs(split_object_key(key).0, digests)
-                && !self.values.contains(&value_id(key, value))
+        !self.accepts(key, Claim::Value(value), digests)
+    }
+
+    /// Returns `true` if this node makes the same claim about an object, or abstains.
+    pub(super) fn accepts(&self, key: &str, claim: Claim, digests: &ProviderDigests) -> bool {
+        !self.is_starting
+            && (!self.differs(split_object_key(key).0, digests)
+                || [claim, Claim::Outdated].iter().any(|it| self.values.contains(&it.id(key))))
     }
 }
 
-fn value_id(key: &str, value: u64) -> u64 {
-    XxHash64::oneshot(value, key.as_bytes())
+/// What a node says about one object. Earlier releases know only values, and ignore other IDs.
+#[derive(Clone, Copy)]
+pub(super) enum Claim {
+    Value(u64),
+    /// See [`super::dependencies::Dependencies::access_id`].
+    Access(u64),
+    /// It has some version.
+    Defined,
+    /// Its version may be outdated.
+    Outdated,
+}
+
+impl Claim {
+    pub(super) fn id(self, key: &str) -> u64 {
+        let seed = match self {
+            Self::Value(hash) | Self::Access(hash) => hash,
+            Self::Defined => 1,
+            Self::Outdated => 2,
+        };
+        XxHash64::oneshot(seed, key.as_bytes())
+    }
 }
 
 /// The last vote of each node, for as long as it shows that the node runs.
@@ -86,5 +113,5 @@ impl<K: Clone + Ord, V: Clone> RecentVotes<K, V> {
     }
 }
 
-/// For each provider, about 5 KB per heartbeat.
-const VALUES_MAX: usize = 256;
+/// For each provider, up to 15 KB per heartbeat.
+pub(super) const VALUES_MAX: usize = 256;

@@ -22,13 +22,14 @@ use crate::server_overrides::ServerOverrides;
 
 /// Runs for the life of the process. It also runs without data nodes, because the first one needs
 /// to know which control node has missed a change. `lacks_own_files` returns `true` if the editor
-/// has supplied all files.
+/// has supplied all files. `local_roots` returns [`ProviderOutput::local_roots`].
 pub async fn run_publisher(
     cluster: Cluster,
     mut state: watch::Receiver<Arc<ControlPlaneState>>,
     challenges: Arc<AcmeHttpChallenges>,
     overrides: ServerOverrides,
     lacks_own_files: impl Fn(&ControlPlaneState) -> bool,
+    local_roots: impl Fn() -> BTreeMap<String, bool>,
 ) {
     let mut override_changes = overrides.subscribe();
     let (mut last, mut snapshots) = (None::<Read>, SnapshotPublisher::new(ConfigMessage::encode));
@@ -40,7 +41,7 @@ pub async fn run_publisher(
         let is_complete = current.generation > 0
             && current.readiness.is_ready()
             && silent_providers(&current).next().is_none();
-        let inputs = Inputs::new(&current, &challenges);
+        let inputs = Inputs::new(&current, &challenges, local_roots());
         if is_complete && !last.as_ref().is_some_and(|it| it.is_current(&inputs)) {
             let lacks_files = lacks_own_files(&current);
             let current = Arc::clone(&current);
@@ -88,10 +89,17 @@ struct Inputs {
     seeds: Vec<[u8; 32]>,
     failing_providers: BTreeSet<String>,
     failed_files: BTreeSet<String>,
+    unseen_hosts: BTreeSet<String>,
+    outdated_keys: BTreeSet<String>,
+    local_roots: BTreeMap<String, bool>,
 }
 
 impl Inputs {
-    fn new(state: &ControlPlaneState, challenges: &AcmeHttpChallenges) -> Self {
+    fn new(
+        state: &ControlPlaneState,
+        challenges: &AcmeHttpChallenges,
+        local_roots: BTreeMap<String, bool>,
+    ) -> Self {
         let failing = state.providers.iter().filter(|it| it.error().is_some()).map(|it| &it.name);
         // In a catalog, one invalid service must not hold back the others.
         let partial = state.updates.iter().filter(|update| {
@@ -102,7 +110,14 @@ impl Inputs {
         let failed_files = files.flat_map(|update| update.source_failures()).map(|failure| {
             failure.place.as_ref().map_or(&*failure.message, |place| &place.file).to_owned()
         });
+        let outdated = state.updates.iter().flat_map(|update| {
+            let sources = update.outdated_sources.iter();
+            sources.flat_map(|source| fragment_keys(&update.provider, &source.configuration))
+        });
         Self {
+            unseen_hosts: state.updates.iter().flat_map(|it| it.unseen_hosts.clone()).collect(),
+            outdated_keys: outdated.collect(),
+            local_roots,
             failed_files: failed_files.collect(),
             generation: state.generation,
             thumbprints: challenges
@@ -153,6 +168,10 @@ impl Read {
         output.borrowed_providers =
             state.borrowed_configs.iter().map(|copy| copy.provider.clone()).collect();
         output.failing_providers = &inputs.failing_providers | &output.borrowed_providers;
+        output.unseen_hosts.clone_from(&inputs.unseen_hosts);
+        output.outdated_keys.clone_from(&inputs.outdated_keys);
+        output.local_roots.clone_from(&inputs.local_roots);
+        output.read_at = util::unix_seconds(SystemTime::now()).cast_signed();
         output.files = self.load_files(state, &inputs, lacks_files);
         Self { inputs, exporter: self.exporter, output: Arc::new(output) }
     }

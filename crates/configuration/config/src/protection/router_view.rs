@@ -45,7 +45,11 @@ impl<'a> RouterView<'a> {
         };
         has_no_more(self.entry_points, other.entry_points)
             && has_no_more(self.parents, other.parents)
-            && (self.rule == other.rule || !other.rule.to_ascii_lowercase().contains("clientip"))
+            && (self.rule == other.rule || !other.limits_client_addresses())
+    }
+
+    pub fn limits_client_addresses(&self) -> bool {
+        self.rule.to_ascii_lowercase().contains("clientip")
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Each root, and the mark that it was exported, has a key of its own. So no merge can lose either.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use config::static_config::{LocalResolver, StaticConfiguration};
@@ -96,6 +97,16 @@ impl LocalCa {
         summaries
     }
 
+    /// Returns for each stored root whether an operator has exported or selected it.
+    pub fn trust_by_common_name(&self) -> BTreeMap<String, bool> {
+        let describe = |root: Root| {
+            let is_selected = self.selection(&root.resolver).selected == root.fingerprint;
+            let is_trusted = is_selected || self.is_exported(&root);
+            (root.common_name, is_trusted)
+        };
+        self.stored_roots().map(describe).collect()
+    }
+
     /// Returns the active root's certificate in PEM, once the root and its export are durable.
     pub async fn export(
         &self,
@@ -144,13 +155,11 @@ impl LocalCa {
         settings: &LocalResolver,
         now: u64,
     ) -> ResolverRoots {
-        let records = self.store.list(ROOTS_PREFIX);
-        let decoded = records.iter().filter_map(|record| Root::deserialize(&record.value).ok());
-        let mut all: Vec<Root> = decoded.filter(|root| root.resolver == resolver).collect();
+        let mut all: Vec<Root> =
+            self.stored_roots().filter(|root| root.resolver == resolver).collect();
         // The sort is stable, and the store lists by fingerprint.
         all.sort_by_key(|root| root.not_before);
-        let selection = self.store.value(&selection_key(resolver)).unwrap_or_default();
-        let selection = RootSelection::deserialize(selection).unwrap_or_default();
+        let selection = self.selection(resolver);
         let exported: Vec<&Root> = all.iter().filter(|root| self.is_exported(root)).collect();
         let constraints = settings.canonical_constraints();
         let is_suitable = |root: &&Root| {
@@ -189,6 +198,16 @@ impl LocalCa {
         self.store.put(&key, json!(root)).await?;
         tracing::info!(resolver, fingerprint = root.fingerprint.as_str(), "created a local CA");
         Ok(())
+    }
+
+    fn stored_roots(&self) -> impl Iterator<Item = Root> {
+        let records = self.store.list(ROOTS_PREFIX).into_iter();
+        records.filter_map(|record| Root::deserialize(&record.value).ok())
+    }
+
+    fn selection(&self, resolver: &str) -> RootSelection {
+        let stored = self.store.value(&selection_key(resolver)).unwrap_or_default();
+        RootSelection::deserialize(stored).unwrap_or_default()
     }
 
     fn is_exported(&self, root: &Root) -> bool {

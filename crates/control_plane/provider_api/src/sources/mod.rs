@@ -90,6 +90,7 @@ impl SourceSet {
                 states: self.states.clone(),
                 service_names: delivery.service_names,
                 hosts: delivery.hosts,
+                silent_hosts: delivery.silent_hosts,
             };
             Arc::new(sources).merge(&provider, ExternalObjects::UNKNOWN)
         } else {
@@ -97,6 +98,7 @@ impl SourceSet {
         };
         update.provider = provider;
         update.entry_points = delivery.entry_points;
+        update.unseen_hosts = delivery.unseen_hosts;
         update.is_partial = delivery.is_partial;
         update.diagnostics.splice(0..0, diagnostics);
         update

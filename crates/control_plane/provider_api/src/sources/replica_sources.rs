@@ -1,7 +1,7 @@
 //! Merges sources that may be replicas. Their conflicts depend on the objects of other providers, so
 //! the control plane resolves them again once it has those.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::conflicts::{self, ExternalObjects};
@@ -14,6 +14,7 @@ pub(super) struct ReplicaSources {
     pub(super) states: Vec<SourceState>,
     pub(super) service_names: HashMap<Arc<str>, String>,
     pub(super) hosts: HashMap<Arc<str>, String>,
+    pub(super) silent_hosts: HashSet<String>,
 }
 
 /// The input of a merge that had conflicts.
@@ -40,10 +41,13 @@ impl ReplicaSources {
         let update = merge::merge(&sources, DuplicateNamePolicy::Replicas).update;
         let has_conflicts = !external.providers.is_empty()
             || update.diagnostics.iter().any(|diagnostic| diagnostic.code == "duplicate-name");
+        let is_silent = |host: &String| self.silent_hosts.contains(host);
+        let outdated = sources.iter().filter(|it| self.hosts.get(&it.name).is_some_and(is_silent));
+        let outdated_sources = outdated.filter_map(|source| source.last_good.clone()).collect();
         let diagnostic_count = update.diagnostics.len();
         let conflicts =
             has_conflicts.then_some(ConflictingSources { sources: self, diagnostic_count });
-        MergedProviderConfig { owners: Arc::new(owners), conflicts, ..update }
+        MergedProviderConfig { owners: Arc::new(owners), conflicts, outdated_sources, ..update }
     }
 }
 
@@ -59,6 +63,7 @@ impl MergedProviderConfig {
         Some(Self {
             provider: Arc::clone(&self.provider),
             entry_points: self.entry_points.clone(),
+            unseen_hosts: self.unseen_hosts.clone(),
             is_partial: self.is_partial,
             diagnostics,
             ..resolved

@@ -247,7 +247,11 @@ fn publish(states: &HostStates, context: &ProviderContext) {
     let mut instances = BTreeMap::new();
     for (host, state) in states {
         combined.diagnostics.extend(state.diagnostic(host));
-        let Some(config) = &state.config else { continue };
+        let Some(config) = &state.config else {
+            combined.unseen_hosts.push(host.clone());
+            continue;
+        };
+        combined.silent_hosts.extend(state.error.is_some().then(|| host.clone()));
         combined.diagnostics.extend_from_slice(&config.diagnostics);
         for source in &config.sources {
             if let Ok(content) = &source.content

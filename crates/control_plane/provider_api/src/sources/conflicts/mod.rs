@@ -33,7 +33,7 @@ use crate::ObjectOwners;
 /// Returns the sources to merge, in order of precedence, and the owners of their objects.
 pub(super) fn resolve(
     provider: &str,
-    ReplicaSources { states, service_names, hosts }: &ReplicaSources,
+    ReplicaSources { states, service_names, hosts, .. }: &ReplicaSources,
     external: ExternalObjects<'_>,
 ) -> (Vec<SourceState>, ObjectOwners) {
     let mut instances = definitions::list_instances(states, service_names);
