@@ -54,9 +54,9 @@ impl Repository {
 }
 
 /// The files of an edit, on top of the active configuration.
-struct EditedObjects<'a> {
-    written: Vec<Configuration>,
-    active: &'a BTreeMap<&'a str, &'a Configuration>,
+pub(crate) struct EditedObjects<'a> {
+    pub(crate) written: Vec<Configuration>,
+    pub(crate) active: &'a BTreeMap<&'a str, &'a Configuration>,
 }
 
 impl ProtectionModel for EditedObjects<'_> {

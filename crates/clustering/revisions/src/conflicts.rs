@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use config::dynamic::Configuration;
 use replication::PendingWrite;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::blobs::sha256_hex;
 use crate::pending::LOG_LENGTH_MAX;
@@ -20,6 +20,8 @@ use crate::revision::LostEdit;
 pub struct OpenConflict {
     pub lost: LostEdit,
     pub discards_access_control: bool,
+    /// Whether a change by hand has replaced the edit. It then has no `winner`.
+    pub is_overwritten: bool,
 }
 
 impl Repository {
@@ -29,18 +31,25 @@ impl Repository {
         let mut recorded = BTreeSet::new();
         for record in self.store.list(CONFLICTS_PREFIX) {
             let is_dismissed = record.concurrent_values().any(|value| value == DISMISSED);
+            let is_overwritten = record.value[OVERWRITTEN_FIELD] == true;
             let lost = serde_json::from_value::<LostEdit>(record.value).ok();
             // With three forks, a later merge can reverse a loss.
             let is_lost =
                 |lost: &LostEdit| head.has_lost(&lost.edit.id) || head.lost.len() >= LOST_EDITS_MAX;
-            if let Some(lost) = lost.filter(|lost| !is_dismissed && is_lost(lost)) {
-                open.push(OpenConflict { lost, discards_access_control: true });
+            if let Some(lost) =
+                lost.filter(|lost| !is_dismissed && (is_overwritten || is_lost(lost)))
+            {
+                open.push(OpenConflict { lost, discards_access_control: true, is_overwritten });
             }
             recorded.insert(record.key);
         }
         for lost in head.lost.iter().filter(|lost| !lost.is_resolved) {
             if !recorded.contains(&conflict_key(&lost.edit.id)) {
-                open.push(OpenConflict { lost: lost.clone(), discards_access_control: false });
+                open.push(OpenConflict {
+                    lost: lost.clone(),
+                    discards_access_control: false,
+                    is_overwritten: false,
+                });
             }
         }
         open
@@ -67,12 +76,20 @@ impl Repository {
                 found.extend(lost.filter(|_| self.writes_access_control(edit, active)));
             }
         }
-        let record = |lost: &LostEdit| {
-            let value = json!(lost);
-            let key = conflict_key(&lost.edit.id);
-            self.store.update(&key, move |current| current.is_none().then(|| value.clone().into()))
-        };
-        found.into_iter().map(record).collect()
+        found.into_iter().map(|lost| self.record_loss(&lost.edit.id, json!(lost))).collect()
+    }
+
+    /// Starts recording a result of [`Self::find_overwritten_access`], unless it has a record.
+    pub fn record_overwritten(&self, lost: &LostEdit) -> Option<PendingWrite> {
+        let mut value = json!(lost);
+        value[OVERWRITTEN_FIELD] = true.into();
+        let is_new = self.store.get(&conflict_key(&lost.edit.id)).is_none();
+        is_new.then(|| self.record_loss(&lost.edit.id, value))
+    }
+
+    fn record_loss(&self, id: &str, value: Value) -> PendingWrite {
+        let key = conflict_key(id);
+        self.store.update(&key, move |current| current.is_none().then(|| value.clone().into()))
     }
 
     /// Starts removing a lost edit from [`Self::open_conflicts`].
@@ -86,4 +103,5 @@ fn conflict_key(id: &str) -> String {
 }
 
 const CONFLICTS_PREFIX: &str = "editor/conflicts/";
+const OVERWRITTEN_FIELD: &str = "isOverwritten";
 const DISMISSED: &str = "dismissed";

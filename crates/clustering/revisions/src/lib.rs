@@ -13,7 +13,7 @@
 //! - Stored formats: `revision.rs`, `blobs.rs`
 //! - Forks: `rebase.rs` decides which edits lose, `merge.rs` merges one file, with `diff.rs`
 //! - References that a merge would break: `reference_check.rs`, `references.rs`
-//! - Lost edits that need an operator: `conflicts.rs`, `access_control.rs`
+//! - Lost edits that need an operator: `conflicts.rs`, `access_control.rs`, `overwritten_access.rs`
 //! - What a checkout may overwrite: `pending.rs`
 //! - Removing old revisions: `garbage.rs`
 
@@ -23,6 +23,7 @@ mod conflicts;
 pub mod diff;
 mod garbage;
 mod merge;
+mod overwritten_access;
 mod pending;
 mod rebase;
 mod reference_check;

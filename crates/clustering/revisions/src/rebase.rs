@@ -191,4 +191,4 @@ impl<'a> RevisionBuilder<'a> {
 }
 
 pub(crate) const LOST_EDITS_MAX: usize = 1000;
-const LISTED_OBJECTS_MAX: usize = 10;
+pub(crate) const LISTED_OBJECTS_MAX: usize = 10;

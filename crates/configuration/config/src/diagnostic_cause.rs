@@ -26,6 +26,8 @@ pub enum Cause {
     Environment,
     /// A source has not responded yet. Its provider delivers again when it does, or times out.
     Loading,
+    /// A conflict or a deployment has discarded access control that an edit had added.
+    LostAccessControl,
     /// The certificate for these domains has expired, or its order failed.
     Certificate {
         domains: Vec<String>,

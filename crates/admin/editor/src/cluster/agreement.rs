@@ -87,7 +87,7 @@ impl Editor {
         }
     }
 
-    /// Returns the changes that all members have, and that one has seen after the head's version.
+    /// Returns the changes that all members have, and that have replaced the head's version.
     fn find_agreed_changes(
         &self,
         cluster: &ClusterState,
@@ -117,7 +117,10 @@ impl Editor {
                 let mut texts = self.query_file(cluster, name).into_values();
                 texts.all(|text| text.is_ok_and(|text| sha256_hex(&text) == *hash))
             };
-            is_witnessed
+            // A rollout that replaces the nodes leaves no witness.
+            let is_rolled_out =
+                *hash != sha256_hex(b"") && cluster.status.borrow().keeps_own_text(name);
+            (is_witnessed || is_rolled_out)
                 && applied.iter().all(|file| file.has_hash(hash) && !file.is_ahead_of(&head))
                 && (applied.len() == peers.len() || all_have_it())
         });
@@ -169,6 +172,8 @@ impl Editor {
         }
         let policy = *lock(&cluster.store_policy);
         self.runtime.block_on(cluster.repository.fetch(policy))?;
+        let mut durability = Durability::default();
+        durability.defer_not_durable(self.record_lost_access_control(cluster, changes))?;
         let replacements: Vec<_> =
             changes.iter().map(|change| change.replacement.clone()).collect();
         let mut entry = self.history.new_entry(SUMMARY.to_owned(), &replacements)?;
@@ -193,7 +198,6 @@ impl Editor {
                 if keeps_edits { reference.clone() } else { reference.to_deployment() };
             draft.edits.push(edit);
         }
-        let mut durability = Durability::default();
         if let Err(error) = self.commit_draft(cluster, &entry, &draft, policy, &mut durability) {
             self.history.withdraw(&entry);
             return Err(error);
@@ -214,6 +218,24 @@ impl Editor {
         self.runtime.block_on(cluster.nodes.store_for_older_nodes());
         durability.defer_not_durable(self.runtime.block_on(await_writes(writes)))?;
         durability.defer_not_durable(self.history.truncate(settings.history))
+    }
+
+    /// Runs before the commit, which ends the other findings about these files.
+    fn record_lost_access_control(
+        &self,
+        cluster: &ClusterState,
+        changes: &[ManualChange],
+    ) -> Result<(), EditorError> {
+        let state = Arc::clone(&self.state.borrow());
+        let active =
+            state.updates.iter().map(|update| (&*update.provider, &update.configuration)).collect();
+        let files: Vec<_> = changes.iter().map(|change| &*change.replacement.target.name).collect();
+        let repository = &cluster.repository;
+        let losses = files
+            .iter()
+            .filter_map(|file| repository.find_overwritten_access(file, &files, &active));
+        let writes = losses.filter_map(|lost| repository.record_overwritten(&lost)).collect();
+        self.runtime.block_on(await_writes(writes))
     }
 }
 

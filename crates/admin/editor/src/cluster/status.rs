@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use config::{Diagnostic, DiagnosticObjectKind};
+use config::{Cause, Diagnostic, DiagnosticObjectKind};
 use revisions::{Head, LostEdit, OpenConflict};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -29,6 +29,8 @@ pub(super) struct FileProblem {
     code: &'static str,
     pub(super) file: String,
     pub(super) message: String,
+    /// The ID of a lost edit that had access control.
+    dismissal_id: Option<String>,
 }
 
 pub(super) enum HoldReason {
@@ -61,6 +63,15 @@ impl SyncStatus {
     /// Returns the files that do not have the head's text.
     pub(super) fn differing_files(&self) -> impl Iterator<Item = &String> {
         self.held_files.keys().chain(&self.modified_files)
+    }
+
+    /// Returns `true` if this node lacks a file's edit because it has other files, not by a failure.
+    pub(super) fn keeps_own_text(&self, file: &str) -> bool {
+        match self.held_files.get(file) {
+            Some(HoldReason::Differs | HoldReason::Replaced) => true,
+            Some(HoldReason::Sibling(other)) => self.keeps_own_text(other),
+            _ => false,
+        }
     }
 
     /// Says why this node lacks the head's version of a file, if it does.
@@ -116,6 +127,7 @@ impl ClusterState {
                     code,
                     file,
                     message,
+                    dismissal_id: None,
                 }));
             }
         }
@@ -125,6 +137,9 @@ impl ClusterState {
                 code: CONFLICT_CODE,
                 file,
                 message: describe_conflict(conflict),
+                dismissal_id: conflict
+                    .discards_access_control
+                    .then(|| conflict.lost.edit.id.clone()),
             });
         }
         problems
@@ -137,10 +152,13 @@ impl Editor {
         let Some(cluster) = self.cluster.as_ref().filter(|it| it.settings().is_some()) else {
             return Vec::new();
         };
-        let finding = |FileProblem { code, file, message }| {
-            let finding = match code {
-                OUT_OF_SYNC_CODE => Diagnostic::error(code, message).with_hint(RESOLVE_HINT),
-                CONFLICT_CODE => Diagnostic::warning(code, message).with_hint(CONFLICT_HINT),
+        let finding = |FileProblem { code, file, message, dismissal_id }| {
+            let finding = match (code, dismissal_id) {
+                (_, Some(id)) => Diagnostic::warning(code, message)
+                    .with_hint(dismissal_hint(&id))
+                    .caused_by(Cause::LostAccessControl),
+                (OUT_OF_SYNC_CODE, _) => Diagnostic::error(code, message).with_hint(RESOLVE_HINT),
+                (CONFLICT_CODE, _) => Diagnostic::warning(code, message).with_hint(CONFLICT_HINT),
                 _ => Diagnostic::warning(code, message).with_hint(RESOLVE_HINT),
             };
             finding.with_object((DiagnosticObjectKind::File, &file))
@@ -184,6 +202,13 @@ impl Editor {
 
 pub(super) fn describe_conflict(conflict: &OpenConflict) -> String {
     let LostEdit { edit, objects, winner, .. } = &conflict.lost;
+    if conflict.is_overwritten {
+        let objects = Vec::from_iter(objects.iter().map(String::as_str)).join(", ");
+        return format!(
+            "a deployment has replaced the access control that {edit} added to {objects}; \
+             this finding stays until an owner dismisses it"
+        );
+    }
     let subject = match Vec::from_iter(objects)[..] {
         [] => "its text was".to_owned(),
         [only] => format!("{only} was"),
@@ -194,6 +219,14 @@ pub(super) fn describe_conflict(conflict: &OpenConflict) -> String {
         false => "",
     };
     format!("{subject} edited concurrently: {winner} wins over {edit}{note}")
+}
+
+fn dismissal_hint(id: &str) -> String {
+    format!(
+        "make the edit again if the site needs it; then dismiss this under Editor, Cluster, \
+         or with `POST /api/edit/sync {}`",
+        json!({"dismiss": [id]})
+    )
 }
 
 pub(super) const NO_EDITOR_MESSAGE: &str =

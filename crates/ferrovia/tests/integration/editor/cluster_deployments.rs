@@ -10,6 +10,8 @@ use super::backup::run;
 use super::cluster_files::{add_password, add_site, missing, set_body};
 use super::cluster_fixture::{Node, nodes, start};
 
+const CONFLICT: &str = "replication-conflict";
+
 fn deploy(nodes: &[&Node], body: &str) {
     for node in nodes {
         node.write("r.yml", &SHOP.replace("shop", body));
@@ -31,6 +33,14 @@ fn await_commit(nodes: &[&Node]) {
             count_commits(node) > 0 && files.all(|file| file["latestEdit"].is_null())
         });
     }
+}
+
+#[track_caller]
+fn dismiss_lost_password(node: &Node) {
+    let list = || node.call("GET sync", Value::Null)["conflicts"].take();
+    eventually("the loss is listed", || list()[0]["file"] == "r.yml");
+    eventually("a finding", || node.findings(CONFLICT).contains("added to http.routers.r"));
+    node.call("POST sync", json!({"dismiss": [list()[0]["id"]]}));
 }
 
 /// Replaces a machine by one that has only the first version of `r.yml`.
@@ -61,6 +71,33 @@ fn reinstalled_node_does_not_replay_edits_overwritten_by_a_deployment() {
     two.wait_for_nodes(2);
     assert_eq!(two.apply(set_body("later"))["missingOn"], json!([]));
     assert_eq!(one.get("r").1, "later");
+}
+
+#[test]
+fn rollback_does_not_revive_an_edit_after_a_rollout_that_replaced_all_nodes() {
+    let [mut one, mut two] = start(nodes());
+    one.apply(set_body("edited"));
+    for node in [&mut one, &mut two] {
+        node.kill();
+        fs::remove_dir_all(node.path("data")).expect("a directory");
+        node.write("r.yml", &SHOP.replace("shop", "second"));
+        node.start();
+        node.wait_for_nodes(2);
+    }
+    await_commit(&[&one, &two]);
+    reinstall(&mut two);
+    assert_eq!((two.get("r").1, one.findings(CONFLICT)), ("shop".into(), String::new()));
+}
+
+#[test]
+fn deployment_that_removes_an_edited_password_is_reported_until_a_dismissal() {
+    let [one, mut two] = start(nodes());
+    one.apply(add_password());
+    deploy(&[&one, &two], "second");
+    eventually("the deployment is committed", || count_commits(&one) > 0);
+    reinstall(&mut two);
+    dismiss_lost_password(&two);
+    eventually("no finding", || one.findings(CONFLICT).is_empty());
 }
 
 #[test]
@@ -100,6 +137,7 @@ fn overwritten_edit_is_not_reapplied_while_a_node_is_down() {
     assert_eq!((one.file("r.yml"), count_commits(&one)), (Some(SHOP.into()), 0));
 
     three.start();
+    dismiss_lost_password(&one);
     await_commit(&[&one, &two, &three]);
     assert_eq!([&one, &two, &three].map(|node| node.get("r").1), ["shop"; 3]);
 }
