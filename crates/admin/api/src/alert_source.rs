@@ -12,9 +12,9 @@ use provider_api::ProviderHealth;
 use site_status::{SiteHealth, SiteHealthMap, StatusProbes};
 use tokio::sync::watch;
 
-use crate::EventJournal;
 use crate::overload_alert::OverloadWatch;
 use crate::service::own_findings;
+use crate::{EventJournal, cluster_alerts};
 
 /// Works without the `api` section.
 pub struct NodeAlertSource {
@@ -110,7 +110,7 @@ fn finding_problem(finding: &Diagnostic) -> Option<(AlertKey, Problem)> {
     let Diagnostic { code, object, place, message, hint, .. } = finding;
     let kind = match *code {
         "certificate-expires-soon" if object.is_some() => AlertKind::Certificate,
-        _ if !finding.is_error() => return None,
+        _ if !finding.is_error() => return cluster_alerts::problem(finding),
         // Nodes have their own alerts. A middleware's service counts if it takes a site down.
         "silent-node" | "service-trouble" => return None,
         "certificate-not-ordered" | "certificate-expired" | "certificate-status" | "local-ca" => {

@@ -16,7 +16,7 @@
 //! - The login for reading: `service/read_access.rs`
 //! - Site status: `service/status_reads.rs` serves the verdicts of the crate `site_status`
 //! - Stored alerts: `alert_source.rs` feeds the crate `alerting`, and `service/notifications.rs`
-//!   shows its state
+//!   shows its state; `cluster_alerts.rs` adds stale nodes and lost access control
 //! - Recent requests: `requests/`; `requests/reader.rs` decides which a user sees
 //! - Other nodes: `service/cluster_reads.rs` queries them, `service/node_reporter.rs` replies,
 //!   `cluster_view/` has the reports, and each view merges its own
@@ -32,6 +32,7 @@ mod alert_source;
 mod background_tasks;
 mod cache_purge;
 mod certificate_orders;
+mod cluster_alerts;
 mod cluster_view;
 mod dashboard;
 mod debug;

@@ -102,6 +102,8 @@ pub use self::rate_limit_sync::RateLimitCounters;
 pub use self::rate_limit_usage::RateLimitUsageReport;
 pub use self::revisions::follower::ReceivedConfig;
 use self::revisions::head::Head;
+use self::revisions::lag::LagMonitor;
+pub use self::revisions::lag::{NodeLag, lag_timeout};
 pub use self::revisions::output::{
     AccessRules, LoadedFiles, ProviderOutput, SourceKind, split_object_key,
 };
@@ -159,6 +161,7 @@ pub struct Cluster {
     /// The data nodes that this control node knows.
     data_nodes: Arc<DataNodeRegistry>,
     head: Arc<Head>,
+    lag_monitor: Arc<tokio::sync::Mutex<LagMonitor>>,
     override_source: Arc<OverrideSource>,
     /// This node's state as a data node.
     data_node_client: Arc<DataNodeClient>,

@@ -30,6 +30,7 @@ use crate::peer_transport::ControlNodeTransport;
 use crate::rate_limit_sync::CountExchange;
 use crate::revisions::follower::Follower;
 use crate::revisions::head::Head;
+use crate::revisions::lag::LagMonitor;
 use crate::revisions::peer_sync;
 use crate::state_file::StateFile;
 use crate::store_engine::StoreEngine;
@@ -103,9 +104,9 @@ impl Cluster {
             }
             imported => imported?,
         }
-        let files = ["revisions/offered", "revisions/served", "overrides"];
+        let files = ["revisions/offered", "revisions/served", "revisions/lag", "overrides"];
         let files = files.map(|key| StateFile::new(&directory, key));
-        let [offered, served, overrides] = files.clone();
+        let [offered, served, lag, overrides] = files.clone();
         let overrides = OverrideCopy::open(overrides).await;
         let membership = Membership::open(settings, &replicated_store).await;
         let (data_dir, data_nodes) = (&settings.data_dir, DataNodeRegistry::open(offered).await);
@@ -114,6 +115,7 @@ impl Cluster {
         if membership.file.get().await.needs_sync {
             head.mark_restored();
         }
+        let lag_monitor = LagMonitor::open(lag, &head).await;
         let has_revision =
             settings.is_data_node && !SnapshotFiles::new(data_dir).supersedes_revision();
         let (follower, snapshots) =
@@ -132,6 +134,7 @@ impl Cluster {
             is_data_node: settings.is_data_node,
             data_nodes: Arc::new(data_nodes),
             head: Arc::new(head),
+            lag_monitor: Arc::new(lag_monitor.into()),
             data_node_client: Arc::new(DataNodeClient::new(follower, snapshots, overrides)),
             reload_sender: Arc::default(),
             password_handler: Arc::default(),
@@ -185,6 +188,7 @@ impl Cluster {
         let tls = tls::control_node_configs(&settings.secrets)?;
         let cipher = StoreCipher::new(&settings.secrets)?;
         self.override_source.cipher.get_or_init(|| cipher.clone());
+        self.announce_lag_support();
         self.spawn_while_member(peer_sync::start(self.clone()));
         let listener = bind_listener(&settings.listen_addresses).map_err(StartError::Listen)?;
         let address = listener.local_addr().map_err(StartError::Listen)?;

@@ -14,12 +14,14 @@ use tokio::sync::watch;
 
 use crate::revision_findings::RevisionFindings;
 use crate::server_overrides::ServerOverride;
+use crate::stale_findings;
 
 /// Reports findings for the life of the process. Subscribers are woken only by a change.
 pub async fn run_reporter(
     cluster: Cluster,
     notices: watch::Sender<Arc<[Diagnostic]>>,
     editor_findings: impl Fn() -> Vec<Diagnostic>,
+    alert_delay: impl Fn() -> Duration,
 ) {
     let (mut silent, mut skewed) = (DownNodes::default(), SkewedClocks::default());
     let mut revisions = RevisionFindings::default();
@@ -29,6 +31,8 @@ pub async fn run_reporter(
         let mut found = silent.update_findings(&nodes, SystemTime::now());
         found.extend(nodes.iter().filter_map(drift_finding));
         found.extend(revisions.update(&nodes));
+        let delay = alert_delay();
+        found.extend(stale_findings::check(&cluster, &nodes, delay).await);
         found.extend(storage_findings(cluster.replicated_store().storage_errors()));
         found.extend(cluster.replicated_store().engine_quota_error().map(store_full_finding));
         found.extend(cluster.replicated_store().conflicts().iter().filter_map(conflict_finding));
@@ -253,6 +257,16 @@ mod tests {
         };
         assert!(is_reported(NodeStatus::Ready, 15));
         assert!(!is_reported(NodeStatus::Ready, 14) && !is_reported(NodeStatus::Down, 15));
+    }
+
+    #[test]
+    fn a_data_node_that_stays_behind_is_stale_unless_it_has_another_alert() {
+        let is_stale = |status, age| {
+            let node = NodeInfo { configuration_age: Some(age), ..node(status) };
+            stale_findings::data_node_finding(&node, Duration::ZERO).is_some()
+        };
+        assert!(is_stale(NodeStatus::Ready, 25));
+        assert!(!is_stale(NodeStatus::Ready, 24) && !is_stale(NodeStatus::Down, 25));
     }
 
     #[test]

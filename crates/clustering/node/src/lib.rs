@@ -8,7 +8,7 @@
 //! - Overrides, bans and purges: `server_overrides.rs`, `bans.rs`, `cache_purges.rs`
 //! - The `cluster` section: `cluster_secrets.rs`, `cluster_reload.rs`
 //! - Sessions: `session_secret.rs`, `session_revocations.rs`
-//! - Configuration for data nodes: `data_node.rs`, `revision_findings.rs`
+//! - Configuration for data nodes: `data_node.rs`, `revision_findings.rs`, `stale_findings.rs`
 //! - Routes that a starting node borrows: `peer_catalogs.rs`
 //! - Configuration drift between nodes: `config_drift.rs`, `access_rules.rs`,
 //!   `crates/control_plane/control/src/remote_configuration/inventory.rs`
@@ -32,6 +32,7 @@ mod revision_findings;
 mod server_overrides;
 mod session_revocations;
 mod session_secret;
+mod stale_findings;
 mod traffic_store;
 mod waf_findings_store;
 

@@ -104,6 +104,7 @@ pub const CODES: &[&str] = &[
     "clock-skew",
     "revision-rejected",
     "revision-held-back",
+    "stale-configuration",
     "missing-access-control",
     "configuration-drift",
     "scheme-of-other-port",

@@ -49,9 +49,12 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
     }
     let editor = Arc::clone(&process.editor);
     let of_editor = move || editor.get().map(|it| it.cluster_findings()).unwrap_or_default();
+    let state = process.control_state.subscribe();
+    let alert_delay = move || state.borrow().static_configuration.alerts.delay.as_std();
     tokio::spawn(cluster_findings::run_reporter(
         cluster,
         process.cluster_diagnostics.clone(),
         of_editor,
+        alert_delay,
     ));
 }

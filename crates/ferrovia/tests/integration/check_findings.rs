@@ -160,6 +160,7 @@ fn each_diagnostic_code_is_reported_for_its_fixture() {
         "clock-skew",
         "revision-rejected",
         "revision-held-back",
+        "stale-configuration",
         "missing-access-control",
         "configuration-drift",
         "ask-allows-everything",

@@ -6,6 +6,7 @@ mod backup;
 mod build_cost_limits;
 mod certificate_upload;
 mod cluster_access_rules;
+mod cluster_alerts;
 mod cluster_deployments;
 mod cluster_files;
 mod cluster_fixture;

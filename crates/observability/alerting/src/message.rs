@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use crate::format_time;
-use crate::observation::AlertKind;
+use crate::observation::{ACCESS_TAG, AlertKind, STALE_TAG};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -127,11 +127,13 @@ impl Message {
 }
 
 impl AlertChange {
-    /// Returns the noun and the name of a subject that is monitored like a site.
+    /// Returns the noun and the name of a subject that starts with a tag.
     fn object(&self) -> Option<(&'static str, &str)> {
         match (self.kind, self.subject.split_once(':')?) {
             (AlertKind::Site, ("router", name)) => Some(("Router", name)),
             (AlertKind::Site, ("tcp", name)) => Some(("TCP service", name)),
+            (AlertKind::Configuration, (STALE_TAG, name)) => Some(("Configuration", name)),
+            (AlertKind::Configuration, (ACCESS_TAG, name)) => Some(("Access control", name)),
             _ => None,
         }
     }
@@ -141,7 +143,11 @@ impl AlertChange {
             AlertKind::Node => ("Node", "is down", "has recovered"),
             AlertKind::Site => ("Site", "is down", "has recovered"),
             AlertKind::Certificate => ("Certificate", "needs attention", "is no longer at risk"),
-            AlertKind::Configuration => ("Configuration", "was rejected", "is no longer rejected"),
+            AlertKind::Configuration => match self.subject.split_once(':') {
+                Some((STALE_TAG, _)) => ("Configuration", "is out of sync", "is in sync again"),
+                Some((ACCESS_TAG, _)) => ("Access control", "was discarded", "was reviewed"),
+                _ => ("Configuration", "was rejected", "is no longer rejected"),
+            },
             AlertKind::System if self.subject == "overload" => {
                 ("Proxy", "is affecting clients", "has ended")
             }

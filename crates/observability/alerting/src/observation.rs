@@ -64,6 +64,19 @@ impl AlertKey {
     pub fn new(kind: AlertKind, subject: &str) -> Self {
         Self { kind, subject: single_line(subject, SUBJECT_BYTES_MAX) }
     }
+
+    pub fn stale_node(name: &str) -> Self {
+        Self::new(AlertKind::Configuration, &format!("{STALE_TAG}:{name}"))
+    }
+
+    pub fn lost_access_control(file: &str) -> Self {
+        Self::new(AlertKind::Configuration, &format!("{ACCESS_TAG}:{file}"))
+    }
+
+    pub(crate) fn is_stale_node(&self) -> bool {
+        self.kind == AlertKind::Configuration
+            && matches!(self.subject.split_once(':'), Some((STALE_TAG, _)))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -130,5 +143,8 @@ pub(crate) fn single_line(text: &str, bytes_max: usize) -> String {
     text[..text.floor_char_boundary(bytes_max - 3)].replace(is_unsafe, " ") + "..."
 }
 
+/// These start a subject. An earlier release would store a new kind as `system`.
+pub(crate) const STALE_TAG: &str = "stale";
+pub(crate) const ACCESS_TAG: &str = "access";
 pub(crate) const SUBJECT_BYTES_MAX: usize = 255;
 pub(crate) const TEXT_BYTES_MAX: usize = 400;

@@ -86,6 +86,8 @@ impl Tracker {
         // A short break does not restart the timer, or rapid flapping would go unreported.
         self.failing
             .retain(|key, pending| now - pending.last_seen <= delay && !ledger.is_open(key));
+        // For a stale node, a break means that its rollout has made progress.
+        self.failing.retain(|key, _| !key.is_stale_node() || candidates.contains_key(key));
         candidates.retain(|key, _| !muted.contains(key));
         let age =
             |key: &AlertKey| self.failing.get(key).map_or(Duration::ZERO, PendingProblem::age);
@@ -153,10 +155,11 @@ impl Tracker {
     }
 }
 
-/// Returns `true` if one of `count` changes joins a message early. A site that only restarts must
-/// not be reported along with another's outage.
+/// Returns `true` if one of `count` changes joins a message early. A site that only restarts, or a
+/// node in a rollout, must not be reported along with another's outage.
 fn may_join(key: &AlertKey, age: Duration, count: usize, delay: Duration) -> bool {
-    key.kind != AlertKind::Site || count > CHANGES_MAX || age >= delay * 3 / 4
+    let may_be_brief = key.kind == AlertKind::Site || key.is_stale_node();
+    !may_be_brief || count > CHANGES_MAX || age >= delay * 3 / 4
 }
 
 /// Selects the new problems that fit in the ledger. The rest of each kind share one alert.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use site_status::{ObjectKind, ServerSubject, State, StatusEvaluator, Verdict};
 use waf_findings::{WafStatus, unix_millis};
 
+use crate::cluster_alerts;
 use crate::cluster_view::{NodeNames, NodeReplies, Report};
 use crate::list_query::{ListPage, ListQuery};
 
@@ -93,7 +94,8 @@ fn local_alerts(
 ) -> Vec<AlertView> {
     let mut problems = collect_problems(status);
     problems.extend(waf_block_alerts(status));
-    problems.extend(others.into_iter().map(|verdict| (Arc::new(verdict), None)));
+    let of_cluster = status.state.diagnostics.iter().filter_map(cluster_alerts::verdict);
+    problems.extend(of_cluster.chain(others).map(|verdict| (Arc::new(verdict), None)));
     let (mut groups, mut positions) = (Vec::new(), HashMap::new());
     for (verdict, hostname) in &problems {
         let order = verdict.order.as_ref().map(Arc::as_ptr);

@@ -62,9 +62,10 @@ pub(super) struct View {
     /// Heads that transfers may still refer to.
     earlier: VecDeque<Revision>,
     /// The last output that this process has committed. Without one, the head may be outdated.
-    committed: Option<Arc<ProviderOutput>>,
+    pub(super) committed: Option<Arc<ProviderOutput>>,
     pub(super) announcement: Announcement,
     pub(super) needs_retry: bool,
+    pub(super) checkout: Checkout,
 }
 
 /// What a control node sends with its heartbeats.
@@ -305,6 +306,7 @@ pub(super) async fn update(cluster: &Cluster, update: Update) -> bool {
                 view.committed.clone_from(&writer.output);
             }
             view.announcement = announcement;
+            view.checkout.clone_from(&writer.checkout);
             view.needs_retry = writer.contested_since.is_some() || writer.file.error.is_some();
         });
         is_committed

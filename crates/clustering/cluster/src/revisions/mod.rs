@@ -10,6 +10,7 @@
 //! - On disk and on the wire: `log_file.rs`, `transfer.rs`, `seal.rs`
 //! - In the replicated store: `access_rules.rs`
 //! - Control nodes: `head.rs`, `peer_sync.rs`. Data nodes: `follower.rs`
+//! - Differences that need an operator: `lag/`
 
 pub(crate) mod access_rules;
 mod agreement;
@@ -21,6 +22,7 @@ mod dependencies;
 mod disputes;
 pub(crate) mod follower;
 pub(crate) mod head;
+pub(crate) mod lag;
 mod log_file;
 mod merge;
 pub(crate) mod output;

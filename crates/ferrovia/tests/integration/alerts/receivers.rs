@@ -52,13 +52,13 @@ impl HttpReceiver {
         self.accepted.lock().expect("no panic").clone()
     }
 
-    pub(super) fn has_received(&self, text: &str) -> bool {
+    pub(crate) fn has_received(&self, text: &str) -> bool {
         self.accepted().iter().any(|(head, body)| head.contains(text) || body.contains(text))
     }
 
     /// Waits for as many generic webhooks, and compares their titles.
     #[track_caller]
-    pub(super) fn expect(&self, titles: &[&str]) {
+    pub(crate) fn expect(&self, titles: &[&str]) {
         eventually("the messages arrive", || self.accepted().len() >= titles.len());
         let title = |it: &str| serde_json::from_str::<Value>(it).expect("JSON")["title"].take();
         assert_eq!(self.accepted().iter().map(|it| title(&it.1)).collect::<Vec<_>>(), titles);

@@ -69,6 +69,7 @@ fn conflict_finding_stays_until_an_owner_dismisses_it() {
     two.kill();
     two.start();
     eventually("the finding stays", || two.findings(CONFLICT).contains("http.routers.r"));
+    assert!(super::backup::run(&one, "status", "--strict".as_ref()).is_err());
 
     for (name, role) in [("ann", "owner"), ("kim", "editor")] {
         one.call("POST users", json!({"name": name, "password": PASSWORD, "role": role}));

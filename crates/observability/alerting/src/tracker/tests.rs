@@ -145,3 +145,13 @@ fn briefly_failing_site_is_not_included_in_another_sites_down_alert() {
     node.run(60, &sites[..1], Condition::Recovered);
     assert_eq!(node.sent, [DOWN]);
 }
+
+#[test]
+fn each_step_of_a_slow_rollout_restarts_the_delay() {
+    let mut node = Simulation::new();
+    for seconds in [25, 25, 40] {
+        node.run(15, &[], Condition::Recovered);
+        node.run(seconds, &[AlertKey::stale_node("a")], Condition::Recovered);
+    }
+    assert_eq!(node.sent, ["125 Configuration of a is out of sync"]);
+}
