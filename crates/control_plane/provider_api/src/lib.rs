@@ -17,7 +17,6 @@ mod context;
 mod file_error_hints;
 mod host_regexp;
 mod local_sources;
-mod merged_config;
 mod pausable_clock;
 mod provider;
 pub mod remote_source;
@@ -31,13 +30,14 @@ pub use self::context::{ProviderContext, ProviderSignal};
 pub use self::file_error_hints::add_fix_hint;
 pub use self::host_regexp::host_regexp;
 pub use self::local_sources::{LastGoodSource, LocalSources};
-pub use self::merged_config::{MergedProviderConfig, ObjectLocations};
 pub use self::pausable_clock::{now, sleep_until};
 pub use self::provider::{
     ConfigFragment, DuplicateNamePolicy, EntryPointsByName, FAIL_CLOSED_SERVICE, Provider,
     ProviderEq, ProviderFuture, UnmergedProviderConfig,
 };
 pub use self::service_identity::{ObjectOwners, ServiceIdentity};
-pub use self::sources::{ConflictingSources, ExternalObjects, SourceSet, without_invalid_objects};
+pub use self::sources::{
+    ConflictingSources, MergedProviderConfig, ObjectLocations, SourceSet, without_invalid_objects,
+};
 pub use self::status::{ProviderHealth, ProviderStatusReport};
 pub use self::supervisor::ProviderSupervisor;

@@ -34,7 +34,7 @@ use config::Diagnostic;
 use config::protection::ProtectionModel;
 use config::static_config::StaticConfiguration;
 use exchange::MiddlewareFactory;
-use provider_api::{ExternalObjects, MergedProviderConfig};
+use provider_api::MergedProviderConfig;
 use routing::compile::{CompileInput, CompileOutput, MergedObjects, RuntimeStatus, compile};
 
 pub(crate) use self::fail_closed::FailClosedPolicy;
@@ -111,8 +111,7 @@ pub(crate) fn resolve_conflicts(
 ) -> Option<MergedProviderConfig> {
     let experimental = static_configuration.experimental.as_ref();
     let model = MergedObjects::new(&update.configuration, experimental, &*built_in.factory);
-    let restriction = &|middleware: &_| model.restriction(middleware);
-    update.resolve_conflicts(ExternalObjects { providers, restriction })
+    update.resolve_conflicts(providers, &|middleware| model.restriction(middleware))
 }
 
 /// Evaluates configurations that replace previous ones. `addresses` holds the resolved addresses of

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
 
 use super::SourceState;
-use crate::merged_config::MergedProviderConfig;
+use crate::MergedProviderConfig;
 use crate::provider::ConfigFragment;
 
 /// The merge result of all sources.

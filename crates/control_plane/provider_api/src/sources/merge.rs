@@ -10,7 +10,7 @@ use config::dynamic::Configuration;
 use super::SourceState;
 use super::incremental_merge::MergeResult;
 use super::replicas::add_servers;
-use crate::merged_config::MergedProviderConfig;
+use crate::MergedProviderConfig;
 use crate::provider::DuplicateNamePolicy;
 
 /// Merges sources in order of precedence.

@@ -4,6 +4,7 @@
 mod conflicts;
 mod incremental_merge;
 mod merge;
+mod merged_config;
 mod replica_sources;
 mod replicas;
 #[cfg(test)]
@@ -17,12 +18,12 @@ use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use config::dynamic::{AccessRestriction, Configuration};
 use config::{Cause, Diagnostic};
 
-pub use self::conflicts::ExternalObjects;
+use self::conflicts::ExternalObjects;
 use self::incremental_merge::MergeResult;
+pub use self::merged_config::{MergedProviderConfig, ObjectLocations};
 pub use self::replica_sources::ConflictingSources;
 use self::replica_sources::ReplicaSources;
 use crate::LastGoodSource;
-use crate::merged_config::MergedProviderConfig;
 use crate::provider::{ConfigFragment, DuplicateNamePolicy, UnmergedProviderConfig};
 
 /// The state of a provider's sources, in order of precedence.

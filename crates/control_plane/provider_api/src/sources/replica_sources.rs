@@ -4,7 +4,9 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use super::conflicts::{self, ExternalObjects};
+use config::dynamic::{AccessRestriction, Middleware};
+
+use super::conflicts::{self, ExternalObjects, ProviderObjects};
 use super::{SourceState, merge};
 use crate::{DuplicateNamePolicy, MergedProviderConfig};
 
@@ -37,7 +39,8 @@ impl ReplicaSources {
         provider: &str,
         external: ExternalObjects<'_>,
     ) -> MergedProviderConfig {
-        let (sources, owners) = conflicts::resolve(provider, &self, external);
+        let (sources, owners) =
+            conflicts::resolve(provider, &self.states, &self.service_names, &self.hosts, external);
         let update = merge::merge(&sources, DuplicateNamePolicy::Replicas).update;
         let has_conflicts = !external.providers.is_empty()
             || update.diagnostics.iter().any(|diagnostic| diagnostic.code == "duplicate-name");
@@ -53,9 +56,19 @@ impl ReplicaSources {
 
 impl MergedProviderConfig {
     /// Resolves conflicting names with the objects of all providers. Returns `None` if there are no
-    /// conflicts.
-    pub fn resolve_conflicts(&self, external: ExternalObjects<'_>) -> Option<Self> {
+    /// conflicts. `restriction` is that of the protection model, which knows plugins.
+    pub fn resolve_conflicts(
+        &self,
+        providers: &[&Self],
+        restriction: &dyn Fn(&Middleware) -> Option<AccessRestriction>,
+    ) -> Option<Self> {
         let ConflictingSources { sources, diagnostic_count } = self.conflicts.clone()?;
+        let providers = providers.iter().map(|update| ProviderObjects {
+            name: &update.provider,
+            valid: &update.configuration,
+            rejected: &update.rejected_objects,
+        });
+        let external = ExternalObjects { providers: &Vec::from_iter(providers), restriction };
         let resolved = sources.merge(&self.provider, external);
         let mut diagnostics = self.diagnostics.clone();
         diagnostics.truncate(diagnostics.len().saturating_sub(diagnostic_count));

@@ -25,15 +25,17 @@ use config::protection::Protection;
 use self::definitions::{Definitions, Step};
 use self::protocol::{HTTP, Protocol, TCP};
 use self::source_edits::SourceEdits;
-pub use self::source_scope::ExternalObjects;
 use self::source_scope::RouterDefinition;
-use super::{ReplicaSources, SourceState};
+pub(super) use self::source_scope::{ExternalObjects, ProviderObjects};
+use super::SourceState;
 use crate::ObjectOwners;
 
 /// Returns the sources to merge, in order of precedence, and the owners of their objects.
 pub(super) fn resolve(
     provider: &str,
-    ReplicaSources { states, service_names, hosts, .. }: &ReplicaSources,
+    states: &[SourceState],
+    service_names: &HashMap<Arc<str>, String>,
+    hosts: &HashMap<Arc<str>, String>,
     external: ExternalObjects<'_>,
 ) -> (Vec<SourceState>, ObjectOwners) {
     let mut instances = definitions::list_instances(states, service_names);

@@ -9,14 +9,20 @@ use config::qualified_names::split_name;
 
 use super::definitions::Definitions;
 use super::protocol::Protocol;
-use crate::MergedProviderConfig;
+
+/// The objects of one provider.
+pub(in crate::sources) struct ProviderObjects<'a> {
+    pub(in crate::sources) name: &'a str,
+    pub(in crate::sources) valid: &'a Configuration,
+    pub(in crate::sources) rejected: &'a [RejectedObject],
+}
 
 /// What a provider's references can lead to, outside that provider.
 #[derive(Clone, Copy)]
-pub struct ExternalObjects<'a> {
-    pub providers: &'a [&'a MergedProviderConfig],
+pub(in crate::sources) struct ExternalObjects<'a> {
+    pub(in crate::sources) providers: &'a [ProviderObjects<'a>],
     /// As [`ProtectionModel::restriction`].
-    pub restriction: &'a dyn Fn(&Middleware) -> Option<AccessRestriction>,
+    pub(in crate::sources) restriction: &'a dyn Fn(&Middleware) -> Option<AccessRestriction>,
 }
 
 impl<'a> ExternalObjects<'a> {
@@ -27,14 +33,17 @@ impl<'a> ExternalObjects<'a> {
     fn find(&self, kind: ConfigObjectKind, name: &'a str) -> Option<Definition<'a>> {
         let (key, provider) = split_name(name);
         // Only the default TLS options have no provider.
-        let is_owner = |update: &&&MergedProviderConfig| match provider {
-            "" => update.locations.sources.iter().any(|source| source.defines(kind, key)),
-            _ => *update.provider == *provider,
+        let is_owner = |owner: &&ProviderObjects<'_>| match provider {
+            "" => {
+                owner.valid.contains(kind, key)
+                    || owner.rejected.iter().any(|it| it.kind == kind && it.name == key)
+            }
+            _ => owner.name == provider,
         };
         match self.providers.iter().find(is_owner) {
             Some(owner) => {
-                let rejected = find_rejected(&owner.rejected_objects, kind, key);
-                Some(Definition::new(rejected.unwrap_or(&owner.configuration), key))
+                let rejected = find_rejected(owner.rejected, kind, key);
+                Some(Definition::new(rejected.unwrap_or(owner.valid), key))
             }
             None if self.providers.is_empty() => None,
             None => Some(Definition::new(&BUILT_IN_OBJECTS, name)),
