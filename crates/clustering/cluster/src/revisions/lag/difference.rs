@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use config::dynamic::{AccessRestriction, Middleware, TcpMiddleware};
-use serde::Deserialize;
 use serde_json::Value;
 use twox_hash::XxHash64;
 
 use crate::revisions::checkout::{Checkout, Divergence, Order};
+use crate::revisions::dependencies::Dependencies;
 use crate::revisions::output::{
     ProviderOutput, SourceKind, describe, digest_key, is_derived, split_object_key,
 };
@@ -89,20 +88,10 @@ fn has_replaced(head: &Revision, key: &str, own: &Divergence) -> bool {
 }
 
 fn decides_access(key: &str, object: &ConfigObject) -> bool {
-    let (_, section, name) = split_object_key(key);
-    let Some((protocol, kind)) = section.split_once('.') else {
-        return section == ProviderOutput::FILES_SECTION;
-    };
-    let settings = || parse(object)["configuration"][protocol][kind][name].clone();
-    let restriction = match section {
-        "http.middlewares" => Middleware::deserialize(settings()).map(|it| it.access_restriction()),
-        "tcp.middlewares" => {
-            TcpMiddleware::deserialize(settings()).map(|it| it.access_restriction())
-        }
-        "tls.options" => return settings()["clientAuth"]["clientAuthType"].is_string(),
-        _ => return object.is_protected == Some(true),
-    };
-    !matches!(restriction, Ok(AccessRestriction::AllClients))
+    let is_check =
+        || Dependencies::of(key, |it| (it == key).then_some(object)).checks.contains(key);
+    split_object_key(key).1 == ProviderOutput::FILES_SECTION
+        || object.is_protected.unwrap_or_else(is_check)
 }
 
 fn has_same_structure(one: &ConfigObject, other: &ConfigObject) -> bool {
