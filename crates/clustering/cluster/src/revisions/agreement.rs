@@ -29,7 +29,6 @@ impl Commit<'_> {
             let provider = split_object_key(key).0;
             let abstains = self.output.failing_providers.contains(provider)
                 || abstentions.contains(provider) && (self.is_loss(key) || is_derived(key))
-                || self.output.outdated_keys.contains(key)
                 || lacks_routes && self.is_dependent_loss(key);
             !abstains && self.is_later_than_head(key, own, last_missed.get(provider).copied())
         };

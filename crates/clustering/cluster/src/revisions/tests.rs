@@ -2,6 +2,7 @@ mod differences;
 mod histories;
 mod inputs;
 mod network;
+mod promises;
 mod simulation;
 
 use bytes::Bytes;
