@@ -1,6 +1,6 @@
 //! Finds labels that are not understood, and may have been meant to restrict access.
 
-use super::{DYNAMIC_KEYS, PROVIDER_KEYS};
+use super::PROVIDER_KEYS;
 use crate::decode::scalar::parse_bool;
 use crate::dynamic::middleware_kind;
 use crate::suggest::nearest;
@@ -8,15 +8,22 @@ use crate::suggest::nearest;
 /// Returns `true` if a label may be a misspelled list of middlewares, choice of TLS options or
 /// `enable=false`. An unknown option of one router or middleware is left to that object's decoder.
 pub fn may_be_misspelled_restriction(name: &str, value: &str) -> bool {
-    let name = name.to_ascii_lowercase();
+    // In a Compose list, `name: value` and stray quotes become a part of the name.
+    let (bare, value) = name.split_once(':').filter(|_| value.is_empty()).unwrap_or((name, value));
+    let [bare, value] = [bare, value].map(|text| text.trim_matches([' ', '"', '\'']));
+    let is_garbled = bare != name;
+    let name = bare.to_ascii_lowercase();
     let keys = name.split('.').map(|key| key.split_once('[').map_or(key, |(key, _)| key));
     let mut keys: Vec<&str> = keys.collect();
     keys.pop_if(|last| last.parse::<usize>().is_ok());
     let [root, path @ ..] = &keys[..] else { return false };
     // `traefik2` and `x-traefik` are for another proxy, or are turned off on purpose.
-    let has_misspelled_root = !root.contains("traefik") && resembles(root, "traefik");
-    let is_stray = has_misspelled_root || *root == "traefik" && !is_decoded(path);
-    is_stray && (attaches_guards(path) && !value.is_empty() || disables(path, value))
+    let has_misspelled_root = match root.strip_prefix("traefik") {
+        Some(rest) => ["k", "http", "tcp"].contains(&rest),
+        None => !root.ends_with("traefik") && resembles(root, "traefik"),
+    };
+    let is_stray = has_misspelled_root || *root == "traefik" && (is_garbled || !is_decoded(path));
+    is_stray && !value.is_empty() && (attaches_guards(path) || disables(path, value))
 }
 
 fn is_decoded(path: &[&str]) -> bool {
@@ -32,8 +39,8 @@ fn is_decoded(path: &[&str]) -> bool {
 
 fn attaches_guards(path: &[&str]) -> bool {
     match *path {
-        [.., "tls", "options"] | ["http" | "tcp", "middlewares", _] => true,
-        [.., last] => resembles(last, "middlewares"),
+        [_, .., "tls", "options"] => true,
+        [.., last] => resembles(last, "middlewares") || last.ends_with("middlewares"),
         [] => false,
     }
 }
@@ -41,16 +48,15 @@ fn attaches_guards(path: &[&str]) -> bool {
 fn disables(path: &[&str], value: &str) -> bool {
     let key = match *path {
         [key] => key,
-        [section, key]
-            if nearest(section, PROVIDER_KEYS.into_iter().chain(DYNAMIC_KEYS)).is_some() =>
-        {
+        [section, key] if nearest(section, PROVIDER_KEYS.into_iter().chain(["http"])).is_some() => {
             key
         }
         _ => return false,
     };
-    match nearest(key, ["enable", "disable"]) {
-        Some("enable") => parse_bool(value) == Some(false),
-        Some(_) => parse_bool(value) == Some(true),
+    // Other words, such as `stable`, are custom labels.
+    match nearest(key, ["enable", "disable"]).filter(|word| key.starts_with(&word[..1])) {
+        Some("enable") => parse_bool(value) != Some(true),
+        Some(_) => parse_bool(value) != Some(false),
         None => false,
     }
 }
@@ -79,6 +85,11 @@ mod tests {
         check("traefik.http.router.a.tls.options=staff@file", true);
         check("treafik.http.routers.a.middlewares=login", true);
         check("traefik.enabled=false", true);
+        check("traefik.enabled=no", true);
+        check("traefik.enable:false=", true);
+        check("traefik.http.routers.a.middlewares: login=", true);
+        check("traefik.http.routers.a-middlewares=login", true);
+        check("'traefik.http.routers.a.middlewares=login'", true);
         check("traefik.docker.enable=0", true);
         check("traefik.disable=true", true);
     }
@@ -92,7 +103,10 @@ mod tests {
         check("traefik.http.router.a.priority=5", false);
         check("traefik.enabled=true", false);
         check("traefik.backup.enable=false", false);
-        check("traefik.stable=blue", false);
+        check("traefik.stable=false", false);
+        check("traefik.tls.enabled=false", false);
+        check("traefik.tls.options=default", false);
+        check("traefik.http.middlewares.authelia=authelia", false);
         check("traefik2.http.routers.a.middlewares=login", false);
         check("watchtower.enable=false", false);
     }

@@ -197,7 +197,7 @@ impl<S: KvStore> KvWatcher<S> {
         let place = |name: &str| SourceLocation::without_line(format!("{} {name}", self.key_label));
         // Traefik ignores empty values in Redis. In other stores they enable a section.
         let counts = |(name, value): &&(String, Vec<u8>)| {
-            let keys = name.trim_end_matches("/0").rsplit('/');
+            let keys = name.rsplit('/').skip_while(|key| key.parse::<usize>().is_ok());
             let is_emptied_list = || matches!(Vec::from_iter(keys)[..], [key, section, ..] if is_allowlist(section, key));
             self.key_label != REDIS_KEY_LABEL || !value.is_empty() || is_emptied_list()
         };
