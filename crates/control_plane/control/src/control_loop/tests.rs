@@ -24,7 +24,7 @@ struct Scripted {
 }
 
 enum Step {
-    Deliver(UnmergedProviderConfig),
+    Deliver(Box<UnmergedProviderConfig>),
     Trouble(Diagnostic),
     Fail(Diagnostic),
     Panic,
@@ -57,7 +57,7 @@ impl Provider for Scripted {
                     () = context.stopped() => return Ok(()),
                 };
                 match step {
-                    Some(Step::Deliver(delivery)) => context.publish(delivery),
+                    Some(Step::Deliver(delivery)) => context.publish(*delivery),
                     Some(Step::Trouble(why)) => context.report_failure(why),
                     Some(Step::Fail(why)) => return Err(why),
                     Some(Step::Panic) => panic!("what nobody thought of"),
@@ -93,7 +93,9 @@ impl Script {
 
     /// Delivers one source.
     fn say(&self, text: &str) {
-        self.step(Step::Deliver(delivery([("source", Ok(decode_config(text, "source.yml")))])));
+        self.step(Step::Deliver(
+            delivery([("source", Ok(decode_config(text, "source.yml")))]).into(),
+        ));
     }
 }
 
@@ -375,7 +377,7 @@ async fn malformed_provider_config_does_not_affect_other_providers() {
     let docker = Script::new("docker");
     let nonsense = decode_config("http: [1, 2]\ntls: {certificates: [7]}", "source.yml");
     let twice = [("same", Ok(Arc::clone(&nonsense))), ("same", Ok(nonsense))];
-    docker.step(Step::Deliver(delivery(twice)));
+    docker.step(Step::Deliver(delivery(twice).into()));
     let mut fixture = Fixture::start_with(&[&docker], |publisher| Arc::new(publisher));
     fixture.file.say(&router("Path(`/a`)"));
     let state = fixture.check(&["r@file enabled"]).await;

@@ -21,7 +21,7 @@ use crate::http::chain::{ChainStage, MiddlewareChain, RouteHop};
 use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::ClientSide;
 use crate::http::local_responses::{
-    advertise_http3, failure_response, no_server, not_found, prepend_sticky_cookies,
+    advertise_http3, end_with_failure, no_server, not_found, prepend_sticky_cookies,
     record_middleware_response, respond_locally, route_rejection, set_internal_response,
 };
 use crate::http::request_origin::Downstream;
@@ -272,15 +272,8 @@ impl<'s> ExchangeDriver<'s> {
                     Stage::Sync { middleware, .. } => middleware.on_request(exchange, state),
                     Stage::Async { middleware, .. } => {
                         let phase = middleware.on_request(exchange, state);
-                        match self.downstream.cancel_on_disconnect(phase).await {
-                            Ok(flow) => flow,
-                            Err(failure) => {
-                                let response = failure_response(&failure);
-                                exchange.record.reason = Some(failure.reason);
-                                exchange.failure = Some(failure);
-                                MiddlewareFlow::respond(response)
-                            }
-                        }
+                        let outcome = self.downstream.cancel_on_disconnect(phase).await;
+                        outcome.unwrap_or_else(|failure| end_with_failure(exchange, failure))
                     }
                 };
                 let flow = match flow {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ::exchange::{Exchange, ProxyError, Response, Stage};
+use ::exchange::{Exchange, MiddlewareFlow, ProxyError, Response, Stage};
 use http::header::{ALT_SVC, SET_COOKIE};
 use http::{HeaderValue, StatusCode};
 use routing::{Route, RoutingSnapshot};
@@ -16,6 +16,14 @@ pub(crate) fn failure_response(failure: &ProxyError) -> Response {
         return no_server();
     }
     Response::with_status_text(failure.status())
+}
+
+/// Records a failure in a middleware's request phase, and responds with its status.
+pub(crate) fn end_with_failure(exchange: &mut Exchange, failure: ProxyError) -> MiddlewareFlow {
+    let response = failure_response(&failure);
+    exchange.record.reason = Some(failure.reason);
+    exchange.failure = Some(failure);
+    MiddlewareFlow::respond(response)
 }
 
 /// Returns the response when no server is healthy.

@@ -332,11 +332,7 @@ impl<'a> MiddlewareBuilder<'a> {
         };
         let settings = plugin.as_ref().map_or(configured, |plugin| &plugin.settings);
         if let Some(option) = settings.unresolved_secret() {
-            let message = "references a Kubernetes Secret that is not available";
-            let hint =
-                "set the value inline; only Kubernetes Middleware objects can reference Secrets";
-            let error = CompileError::new("invalid-middleware", format!("{option} {message}"));
-            return Err(CompileError { hint: Some(hint.to_owned()), ..error.at_field(option) });
+            return Err(unresolved_secret_error(option));
         }
         if provider_of(name) == "kubernetescrd"
             && let Some(option) = configured.forbidden_option(settings)
@@ -457,6 +453,13 @@ enum ChainElement {
 pub(super) fn not_found_error(name: &str) -> CompileError {
     let message = format!("middleware {name:?} does not exist");
     CompileError::new("unknown-middleware", message).with_reference(name)
+}
+
+fn unresolved_secret_error(option: String) -> CompileError {
+    let message = format!("{option} references a Kubernetes Secret that is not available");
+    let hint = "set the value inline; only Kubernetes Middleware objects can reference Secrets";
+    let error = CompileError::new("invalid-middleware", message).at_field(option);
+    CompileError { hint: Some(hint.to_owned()), ..error }
 }
 
 /// Returns the error for a Kubernetes object whose option reads from the proxy's host.
