@@ -108,11 +108,13 @@ impl ServedInventory {
     /// Returns `true` if `next` closes a served router that has access control.
     pub fn loses_guarded_router(&self, next: &ControlPlaneState) -> bool {
         let Some(evaluated) = &next.evaluated.0 else { return false };
-        ROUTER_KINDS.into_iter().zip([&self.http, &self.tcp]).any(|(kind, served)| {
-            served
-                .iter()
-                .any(|it| evaluated.closed_routers.contains(&ObjectId::new(kind, &it.written)))
-        })
+        let emptied = routers_without_users(next);
+        self.http.iter().any(|router| emptied.contains_key(&*router.name))
+            || ROUTER_KINDS.into_iter().zip([&self.http, &self.tcp]).any(|(kind, served)| {
+                served
+                    .iter()
+                    .any(|it| evaluated.closed_routers.contains(&ObjectId::new(kind, &it.written)))
+            })
     }
 
     fn certificate_failure(&self, next: &ControlPlaneState) -> Option<String> {

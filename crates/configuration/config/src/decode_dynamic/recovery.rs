@@ -64,9 +64,10 @@ pub(super) fn recover_object(
 ) -> RejectedObject {
     let mut node = node.clone();
     // A router that fails closed must match the requests that it was meant to.
-    let has_misspelled_match =
-        matches!(kind, ConfigObjectKind::Router | ConfigObjectKind::TcpRouter)
-            && correct_keys(&mut node, &["tls", "entryPoints", "parentRefs"]);
+    let is_router = matches!(kind, ConfigObjectKind::Router | ConfigObjectKind::TcpRouter);
+    let [has_misspelled_match, has_misspelled_rule, _] =
+        [&["tls", "entryPoints", "parentRefs"][..], &["rule"], &["priority", "ruleSyntax"]]
+            .map(|keys| is_router && correct_keys(&mut node, keys));
     let (mut valid_part, mut errors) = (Configuration::default(), Vec::new());
     with_named!(kind, &mut valid_part, objects => {
         objects.extend(decode_valid_part(&node, &mut errors).map(|it| (name.to_owned(), it)));
@@ -81,8 +82,12 @@ pub(super) fn recover_object(
     }
     let access = match has_misspelled_match {
         true => WrittenAccess::Invalid,
-        false => WrittenAccess::new(kind, name, valid_part.clone(), &errors),
+        false => WrittenAccess::new(kind, name, &node, valid_part.clone(), &errors),
     };
+    if has_misspelled_rule && access != WrittenAccess::Invalid {
+        // It fails closed only if it has access control.
+        return RejectedObject { access, ..RejectedObject::new(kind, name) };
+    }
     RejectedObject { access, ..RejectedObject::with_valid_part(kind, name, valid_part) }
 }
 

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::ConfigObjectKind as Kind;
 use crate::diagnostic::Diagnostic;
 use crate::dynamic::{AccessRestriction, Configuration, MIDDLEWARE_KINDS};
+use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use crate::suggest::nearest;
 
 /// What the newest text of a rejected object says about access.
@@ -25,20 +26,25 @@ impl WrittenAccess {
     pub(super) fn new(
         kind: Kind,
         name: &str,
+        node: &ConfigTreeNode,
         mut valid_part: Configuration,
         errors: &[Diagnostic],
     ) -> Self {
+        let options = access_options(kind);
+        if node.entries().is_empty() {
+            // It is a list or a single value, so nothing of it has been decoded.
+            return if mentions_any(node, &options) { Self::Invalid } else { Self::Missing };
+        }
         let Configuration { http, tcp, .. } = &mut valid_part;
         let mut restriction = AccessRestriction::AllClients;
         if let Some(middleware) = http.middlewares.get_mut(name) {
-            restore_kind(Arc::make_mut(middleware), errors);
+            restore_kind(Arc::make_mut(middleware), node, errors);
             restriction = middleware.access_restriction();
         }
         if let Some(middleware) = tcp.middlewares.get_mut(name) {
-            restore_kind(middleware, errors);
+            restore_kind(middleware, node, errors);
             restriction = middleware.access_restriction();
         }
-        let options = access_options(kind);
         if restriction == AccessRestriction::Known
             || errors.iter().any(|error| affects_access(error, &options))
         {
@@ -56,13 +62,15 @@ impl WrittenAccess {
     }
 }
 
-/// Gives a middleware without any valid option the kind that its errors are in.
+/// Gives a middleware without any valid option the kind that it names or misspells.
 fn restore_kind<T: Default + PartialEq + DeserializeOwned>(
     middleware: &mut T,
+    node: &ConfigTreeNode,
     errors: &[Diagnostic],
 ) {
     if *middleware == T::default() {
         let kinds = errors.iter().filter_map(|error| intended_path(error).first().copied());
+        let kinds = kinds.chain(node.entries().iter().map(|(key, _)| key.text.as_str()));
         let kinds: Map<_, _> = kinds.map(|kind| (kind.to_owned(), Map::new().into())).collect();
         *middleware = serde_json::from_value(Value::Object(kinds)).unwrap_or_default();
     }
@@ -82,6 +90,18 @@ fn access_options(kind: Kind) -> Vec<&'static str> {
         }
         Kind::TlsOptions => vec!["clientAuth", "clientAuthType", "caFiles", "crlFiles"],
         _ => Vec::new(),
+    }
+}
+
+fn mentions_any(node: &ConfigTreeNode, options: &[&str]) -> bool {
+    let is_option = |text: &str| nearest(text, options.iter().copied()).is_some();
+    match &node.value {
+        ConfigTreeValue::Null => false,
+        ConfigTreeValue::Scalar(scalar) => scalar.text.split([':', ' ']).any(is_option),
+        ConfigTreeValue::Sequence(items) => items.iter().any(|item| mentions_any(item, options)),
+        ConfigTreeValue::Mapping(entries) => {
+            entries.iter().any(|(key, value)| is_option(&key.text) || mentions_any(value, options))
+        }
     }
 }
 

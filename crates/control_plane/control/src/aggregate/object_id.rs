@@ -82,20 +82,6 @@ impl MergedConfig {
         }
     }
 
-    /// Makes a router deny all the requests that it matches.
-    pub(crate) fn close_router(&mut self, id: &ObjectId) {
-        if id.kind == ConfigObjectKind::Router
-            && let Some(router) = self.routers.get_mut(&id.name).map(Arc::make_mut)
-        {
-            (router.is_unreadable, router.service) = (true, String::new());
-        }
-        if id.kind == ConfigObjectKind::TcpRouter
-            && let Some(router) = self.configuration.tcp.routers.get_mut(&id.name)
-        {
-            (router.is_unreadable, router.service) = (true, String::new());
-        }
-    }
-
     /// Returns `true` if the object is equal in both configurations, or missing from both.
     pub(crate) fn has_same_object(&self, other: &Self, id: &ObjectId) -> bool {
         match id.kind {

@@ -2,6 +2,7 @@
 //! on data nodes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind as Kind, WrittenAccess};
 use config::protection::{ProtectionModel, RouterView};
@@ -28,23 +29,31 @@ pub(super) fn close_dropped(
     let mut ids = Vec::new();
     for id in broken.iter().chain(&merged.unparsable).filter(|id| has_checks(id.kind)) {
         // A parent that does not exist may have been meant to have a guard.
-        let is_child = merged
-            .router(id)
-            .is_some_and(|router| !router.parents.is_empty() && inputs.can_parse_rule(&router));
-        if can_match(id, merged) || !(is_child || written.object_protection(id).restricts_access())
+        let limits_clients = written.router(id).is_some_and(|router| {
+            router.limits_client_addresses()
+                || !router.parents.is_empty() && inputs.can_parse_rule(&router)
+        });
+        let earlier = previous.and_then(|previous| previous.router(id));
+        let earlier = earlier.filter(|_| merged.unparsable.contains(id));
+        let has_lost_match = merged.router(id).zip(earlier).is_some_and(|(own, earlier)| {
+            own.priority < earlier.priority || earlier.is_tls && !own.is_tls
+        });
+        if can_match(id, merged) && !has_lost_match
+            || !(limits_clients || written.object_protection(id).restricts_access())
         {
             continue;
         }
         let readable = merged.written_access.get(id).and_then(|access| access.readable());
         let readable = readable.map(|it| MergedConfig::from_provider(provider_of(&id.name), it));
-        if let Some(version) = readable.iter().chain(previous).find(|it| can_match(id, it)) {
+        let mut versions = [&*merged].into_iter().chain(&readable).chain(previous);
+        if let Some(version) = versions.find(|it| can_match(id, it)) {
             closed.restore_from(version, id);
+            close(&mut closed, id, earlier);
             ids.push(id.clone());
         }
     }
     for id in &ids {
         merged.restore_from(&closed, id);
-        merged.close_router(id);
         merged.written_access.insert(id.clone(), WrittenAccess::Invalid);
     }
     merged.set_tcp_entry_points(inputs);
@@ -69,6 +78,7 @@ pub(super) fn list_protected(
         // This copy has the guards of its entry point.
         let copy = RouterView { is_unreadable: false, ..info.router.as_ref().into() };
         let is_protected = written.router_protection(name, copy).restricts_access()
+            || copy.limits_client_addresses()
             || written.object_protection(&id).restricts_access();
         is_protected.then_some(id)
     });
@@ -78,6 +88,38 @@ pub(super) fn list_protected(
             && written.object_protection(id).restricts_access()
     });
     http.chain(tcp.cloned()).collect()
+}
+
+/// Returns the objects with access control that failed to parse, and have no usable version.
+pub(super) fn list_unparsable_checks(
+    merged: &MergedConfig,
+    inputs: &StaticInputs<'_>,
+) -> Vec<ObjectId> {
+    let written = WrittenObjects::new(merged, inputs);
+    let absent = merged.unparsable.iter().filter(|id| !merged.contains(id));
+    absent.filter(|id| written.object_protection(id).restricts_access()).cloned().collect()
+}
+
+/// Makes a router deny its requests. It keeps the priority and TLS of an `earlier` version, because
+/// they may be among the settings that failed to parse.
+fn close(routers: &mut MergedConfig, id: &ObjectId, earlier: Option<RouterView<'_>>) {
+    let own_priority = routers.router(id).map(|router| router.priority);
+    let priority = earlier.map(|it| it.priority).filter(|priority| Some(*priority) > own_priority);
+    macro_rules! close {
+        ($router:expr) => {
+            if let Some(router) = $router {
+                (router.is_unreadable, router.service) = (true, String::new());
+                router.priority = priority.unwrap_or(router.priority);
+                if earlier.is_some_and(|earlier| earlier.is_tls) {
+                    router.tls.get_or_insert_default();
+                }
+            }
+        };
+    }
+    match id.kind {
+        Kind::Router => close!(routers.routers.get_mut(&id.name).map(Arc::make_mut)),
+        _ => close!(routers.configuration.tcp.routers.get_mut(&id.name)),
+    }
 }
 
 fn has_checks(kind: Kind) -> bool {

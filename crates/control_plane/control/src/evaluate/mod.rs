@@ -38,7 +38,6 @@ use provider_api::MergedProviderConfig;
 use routing::compile::{CompileInput, CompileOutput, MergedObjects, RuntimeStatus, compile};
 
 pub(crate) use self::fail_closed::FailClosedPolicy;
-use self::fail_closed::needs_unparsable_service;
 use self::findings::DiagnosticsBuilder;
 use self::grace_periods::GracePeriods;
 use self::last_good_status::LastGoodRollback;
@@ -50,7 +49,6 @@ use crate::aggregate::{
     MergedConfig, ObjectId, PreviousConfig, StaticInputs, merge, set_addresses,
 };
 use crate::dns_discovery::ResolvedAddresses;
-use crate::router_summary::ROUTER_KINDS;
 use crate::{BuiltInServices, ObjectLocator};
 
 /// The result of evaluating a configuration.
@@ -74,6 +72,8 @@ pub struct EvaluatedConfig {
     rolled_back: BTreeSet<ObjectId>,
     /// The broken routers that have access control, and deny all requests.
     pub(crate) closed_routers: BTreeSet<ObjectId>,
+    /// The objects with access control that failed to parse, and are absent for that reason.
+    pub(crate) unparsable_checks: Vec<ObjectId>,
     /// When each guard that has disappeared, or lost a file, fails closed.
     grace_deadlines: BTreeMap<ObjectId, Instant>,
     ownership: Ownership,
@@ -158,7 +158,7 @@ pub(crate) fn evaluate_with_policy(
         known.map(|(_, broken)| &*fail_closed.with_unsupported(broken) | &ownership.reassigned);
     let good = known.zip(not_good.as_ref());
     let grace = GracePeriods::new(previous);
-    let policy = RollbackPolicy { inputs: &inputs, updates, grace: &grace };
+    let policy = RollbackPolicy { inputs: &inputs, updates, grace: &grace, fail_closed };
     let earlier = known.map(|(merged, _)| merged);
     let may_restore = &|id: &ObjectId, merged: &MergedConfig| {
         earlier.is_some_and(|good| policy.allows(id, merged, good, &BTreeSet::new()))
@@ -174,13 +174,7 @@ pub(crate) fn evaluate_with_policy(
         let configuration;
         (configuration, missing_access) =
             fail_closed.cluster_rules.enforce(merged, &inputs, updates);
-        let fails_closed = |kind, name: &str| {
-            if !ROUTER_KINDS.contains(&kind) {
-                return !policy.allows_stale_file(&ObjectId::new(kind, name), merged);
-            }
-            let router = ObjectId::new(kind, merged.configured_name(name));
-            fail_closed.applies_to(&router, merged) || needs_unparsable_service(&router, merged)
-        };
+        let fails_closed = |kind, name: &str| policy.fails_closed(kind, name, merged);
         let input =
             CompileInput { fails_closed: &fails_closed, ..inputs.compile_input(&configuration) };
         compile(&input, before, generation)
@@ -196,18 +190,8 @@ pub(crate) fn evaluate_with_policy(
     let mut configured_status = None;
     let mut replaced = BTreeMap::new();
     for _ in 0..ROLLBACK_ROUNDS_MAX {
-        let mut plan = Vec::new();
-        if let Some(good) = &good {
-            let not_good =
-                good.broken_objects | &fail_closed.rollback_exempt_objects(&broken, &merged);
-            let may_restore = &|id: &_, merged: &_| policy.allows(id, merged, good.merged, &broken);
-            let usable = PreviousConfig { broken_objects: &not_good, may_restore, ..*good };
-            plan = last_good::plan_rollback(&broken, &merged, &usable, &replaced);
-            for id in &plan {
-                replaced.insert(id.clone(), merged.contains(id));
-                merged.restore_from(good.merged, id);
-            }
-        }
+        let roll_back = |good| policy.roll_back(&mut merged, good, &broken, &mut replaced);
+        let mut plan = good.as_ref().map(roll_back).unwrap_or_default();
         if plan.is_empty() {
             plan = closed_routers::close_dropped(&mut merged, &broken, earlier, &inputs);
             replaced.extend(plan.iter().map(|id| (id.clone(), true)));
@@ -226,7 +210,7 @@ pub(crate) fn evaluate_with_policy(
     let closed_routers =
         closed_routers::list_protected(&merged, &broken, &compiled.runtime_status, &inputs);
     merged.diagnostics.extend(missing_access);
-    let uses_last_good = !replaced.is_empty() || merged.uses_last_good();
+    let uses_last_good = replaced.keys().any(|id| !broken.contains(id)) || merged.uses_last_good();
     let rolled_back = replaced.keys().chain(&merged.last_good_ids).cloned().collect();
     ownership.settle(previous_ownership, &broken, &rolled_back, &merged);
     let mut runtime = Arc::clone(&compiled.runtime_status);
@@ -246,6 +230,7 @@ pub(crate) fn evaluate_with_policy(
         uses_last_good,
         factory: Arc::clone(&built_in.factory),
         expandable_hosts,
+        unparsable_checks: closed_routers::list_unparsable_checks(&merged, &inputs),
         merged,
         broken_objects: broken,
         rolled_back,

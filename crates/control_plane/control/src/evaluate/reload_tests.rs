@@ -8,6 +8,7 @@ use http::{HeaderValue, Method};
 use provider_api::{ConfigFragment, SourceSet, UnmergedProviderConfig};
 use routing::{RouteTarget, RouterIndex, Service, ServiceKind};
 
+use super::fail_closed::needs_unparsable_service;
 use super::*;
 use crate::testing::{built_in_services, parse_static_config, provider_update};
 

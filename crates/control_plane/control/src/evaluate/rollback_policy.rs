@@ -3,7 +3,7 @@
 //! It may if it protects at least what the newest text does. A deleted guard only has its
 //! [grace period](super::grace_periods).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::decode_dynamic::{ConfigObjectKind as Kind, WrittenAccess};
 use config::dynamic::{AccessRestriction, ClientAuth, middleware_kind};
@@ -13,17 +13,52 @@ use provider_api::MergedProviderConfig;
 use routing::rule::Rule;
 use routing::split_name;
 
+use super::fail_closed::{FailClosedPolicy, needs_unparsable_service};
 use super::grace_periods::GracePeriods;
+use super::last_good::plan_rollback;
 use super::written_objects::WrittenObjects;
-use crate::aggregate::{DEFAULT_TLS_NAME, MergedConfig, ObjectId, StaticInputs};
+use crate::aggregate::{DEFAULT_TLS_NAME, MergedConfig, ObjectId, PreviousConfig, StaticInputs};
+use crate::router_summary::ROUTER_KINDS;
 
 pub(super) struct RollbackPolicy<'a> {
     pub(super) inputs: &'a StaticInputs<'a>,
     pub(super) updates: &'a [&'a MergedProviderConfig],
     pub(super) grace: &'a GracePeriods<'a>,
+    pub(super) fail_closed: &'a FailClosedPolicy,
 }
 
 impl RollbackPolicy<'_> {
+    /// Restores and returns the next layer of objects. `replaced` records whether each still existed.
+    pub(super) fn roll_back(
+        &self,
+        merged: &mut MergedConfig,
+        good: &PreviousConfig<'_>,
+        broken: &BTreeSet<ObjectId>,
+        replaced: &mut BTreeMap<ObjectId, bool>,
+    ) -> Vec<ObjectId> {
+        let exempt = self.fail_closed.rollback_exempt_objects(broken, merged);
+        let usable = PreviousConfig {
+            merged: good.merged,
+            broken_objects: &(good.broken_objects | &exempt),
+            may_restore: &|id, merged| self.allows(id, merged, good.merged, broken),
+        };
+        let plan = plan_rollback(broken, merged, &usable, replaced);
+        for id in &plan {
+            replaced.insert(id.clone(), merged.contains(id));
+            merged.restore_from(good.merged, id);
+        }
+        plan
+    }
+
+    /// Implements [`routing::compile::CompileInput::fails_closed`].
+    pub(super) fn fails_closed(&self, kind: Kind, name: &str, merged: &MergedConfig) -> bool {
+        if !ROUTER_KINDS.contains(&kind) {
+            return !self.allows_stale_file(&ObjectId::new(kind, name), merged);
+        }
+        let router = ObjectId::new(kind, merged.configured_name(name));
+        self.fail_closed.applies_to(&router, merged) || needs_unparsable_service(&router, merged)
+    }
+
     /// Returns `true` if the object's version in `good` may be served.
     pub(super) fn allows(
         &self,
@@ -43,9 +78,20 @@ impl RollbackPolicy<'_> {
         // A broken filter, such as a WAF, costs no more than any other broken middleware.
         let is_required = |check: &AccessCheck| {
             let id = ObjectId::new(check.kind, &check.name);
-            check.is_guard || !broken.contains(&id) && !merged.written_access.contains_key(&id)
+            let is_valid = !broken.contains(&id) && !merged.written_access.contains_key(&id);
+            (check.is_guard || is_valid) && !self.is_empty_and_harmless(&id, merged)
         };
-        let suffices = |old: &Protection, new: &Protection| !old.lacks(new).any(is_required);
+        let is_undefined = |check: &AccessCheck| {
+            let id = ObjectId::new(check.kind, &check.name);
+            !merged.contains(&id) && !merged.written_access.contains_key(&id)
+        };
+        let suffices = |old: &Protection, new: &Protection| {
+            let lacking = Vec::from_iter(old.lacks(new).filter(|check| is_required(check)));
+            // The first step of a move may change the reference.
+            let is_move =
+                lacking.iter().copied().all(is_undefined) && new.lacks(old).any(|it| it.is_guard);
+            lacking.is_empty() || is_move && self.grace.covers(id)
+        };
         let written = WrittenObjects::new(merged, self.inputs);
         match id.kind {
             Kind::Router | Kind::TcpRouter => {
@@ -76,7 +122,7 @@ impl RollbackPolicy<'_> {
     }
 
     /// Returns `true` if an object may keep the earlier content of a file that is unusable now.
-    pub(super) fn allows_stale_file(&self, id: &ObjectId, merged: &MergedConfig) -> bool {
+    fn allows_stale_file(&self, id: &ObjectId, merged: &MergedConfig) -> bool {
         // The file of a WebAssembly plugin is its code, which names no clients.
         let is_wasm = merged.configuration.http.middlewares.get(&id.name).is_some_and(|settings| {
             let experimental = self.inputs.static_configuration.experimental.as_ref();
@@ -96,28 +142,28 @@ impl RollbackPolicy<'_> {
                 && model.protection(id.kind, &id.name).has_guard()
     }
 
-    /// Returns `true` if a middleware that was no guard still has its plugin, or has only lost the
-    /// options of its kind. The model cannot tell the kind of either.
+    /// Returns `true` if a middleware is still the plugin that it was, and that is no guard. The model
+    /// cannot classify a plugin with invalid options.
     fn stays_harmless(&self, id: &ObjectId, merged: &MergedConfig, good: &MergedConfig) -> bool {
         let versions = [good, merged].map(|it| it.configuration.http.middlewares.get(&id.name));
         let [Some(old), Some(new)] = versions else { return false };
-        let is_same_kind = match new.kinds().count() {
-            0 => self.empty_kinds(id).max().is_some_and(|most| most != AccessRestriction::Known),
-            1 => !new.plugin.is_empty() && new.plugin.keys().eq(old.plugin.keys()),
-            _ => false,
-        };
-        is_same_kind && !self.is_guard(id, good)
+        new.kind() == "plugin"
+            && new.plugin.keys().eq(old.plugin.keys())
+            && !self.is_guard(id, good)
     }
 
-    /// Returns the restriction of each kind that a middleware names without a value.
-    fn empty_kinds(&self, id: &ObjectId) -> impl Iterator<Item = AccessRestriction> {
+    /// Returns `true` for a middleware such as `compress:`, which only names kinds that are no guards.
+    fn is_empty_and_harmless(&self, id: &ObjectId, merged: &MergedConfig) -> bool {
+        let settings = merged.configuration.http.middlewares.get(&id.name);
         let (name, provider) = split_name(&id.name);
-        let own = self.updates.iter().filter(move |update| *update.provider == *provider);
-        own.flat_map(|update| &update.diagnostics)
-            .filter(move |diagnostic| diagnostic.dynamic_object() == Some((id.kind, name)))
-            .filter_map(|diagnostic| {
-                Some(middleware_kind(diagnostic.key_path())?.access_restriction)
-            })
+        let own = self.updates.iter().filter(|update| *update.provider == *provider);
+        let restrictions = own
+            .flat_map(|update| &update.diagnostics)
+            .filter(|diagnostic| diagnostic.dynamic_object() == Some((id.kind, name)))
+            .filter_map(|diagnostic| middleware_kind(diagnostic.key_path()))
+            .map(|kind| kind.access_restriction);
+        settings.is_some_and(|settings| settings.kind().is_empty())
+            && restrictions.max().is_some_and(|most| most != AccessRestriction::Known)
     }
 
     fn allows_router(
@@ -133,7 +179,10 @@ impl RollbackPolicy<'_> {
             intended.clone_from(&served);
         }
         let old = RouterView { entry_points: &served, ..old };
-        let new = RouterView { entry_points: &intended, ..new };
+        let mut new = RouterView { entry_points: &intended, ..new };
+        if !self.inputs.can_parse_rule(&new) && arguments(new.rule).eq(arguments(old.rule)) {
+            (new.rule, new.priority) = (old.rule, old.priority);
+        }
         let protects = |entry_point: &str| {
             let [old, new] = [old, new].map(|router| self.with_default_tls(router, entry_point));
             (old.is_tls || !new.is_tls)
@@ -172,7 +221,7 @@ impl RollbackPolicy<'_> {
             _ => (true, true),
         };
         let gains_requests = adds_requests
-            || new.priority > old.priority
+            || new.priority > old.priority && usize::try_from(new.priority) != Ok(new.rule.len())
             || new.entry_points.iter().any(|name| !old.entry_points.contains(name));
         drops_requests && !adds_requests || has_guard && gains_requests
     }
@@ -198,6 +247,11 @@ impl RollbackPolicy<'_> {
             _ => router,
         }
     }
+}
+
+/// Returns the quoted values of a rule, which need not parse.
+fn arguments(rule: &str) -> impl Iterator<Item = &str> {
+    rule.split(['`', '"']).skip(1).step_by(2)
 }
 
 fn client_auth<'a>(id: &ObjectId, merged: &'a MergedConfig) -> Option<&'a ClientAuth> {

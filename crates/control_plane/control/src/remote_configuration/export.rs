@@ -19,7 +19,7 @@ use super::{
     export_key, modified_at,
 };
 use crate::ControlPlaneState;
-use crate::aggregate::{DEFAULT_TLS_NAME, INTERNAL_PROVIDER, MergedConfig, ObjectId};
+use crate::aggregate::{DEFAULT_TLS_NAME, INTERNAL_PROVIDER};
 use crate::evaluate::EvaluatedConfig;
 
 impl ControlPlaneState {
@@ -79,10 +79,15 @@ pub(crate) fn group_by_provider(
     }
     // The shared `default` objects have unqualified names, so any provider can carry them.
     let shared = all.entry(SHARED_PROVIDER.to_owned()).or_default();
-    let defaults = default_tls_options(merged);
-    shared.configuration.tls.options.extend(defaults.map(|it| (DEFAULT_TLS_NAME.to_owned(), it)));
+    let defaults = tls.options.get_key_value(DEFAULT_TLS_NAME);
+    shared.configuration.tls.options.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
     let defaults = tls.stores.get_key_value(DEFAULT_TLS_NAME);
     shared.configuration.tls.stores.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
+    for id in &evaluated.unparsable_checks {
+        let (name, provider) = id.name.rsplit_once('@').unwrap_or((&id.name, SHARED_PROVIDER));
+        let objects = &mut all.entry(provider.to_owned()).or_default().configuration;
+        insert_invalid(objects, id.kind, name.to_owned());
+    }
     // A data node may roll back the routers that are listed as disabled. The others fail closed.
     for id in evaluated.broken_objects().iter().filter(|id| !evaluated.is_reassigned(id)) {
         let (name, provider) = split_name(&id.name);
@@ -98,23 +103,25 @@ pub(crate) fn group_by_provider(
     all
 }
 
-/// Without default options, a data node keeps its last ones. If the invalid ones may require client
-/// certificates, it gets an unreadable revocation list instead, with which every release fails closed.
-fn default_tls_options(merged: &MergedConfig) -> Option<TlsOptions> {
-    if let Some(active) = merged.configuration.tls.options.get(DEFAULT_TLS_NAME) {
-        return Some(active.clone());
+/// Stands for an object with access control that failed to parse. No release can build it. If it were
+/// absent, the cluster could take that for a lost file, and keep the last version.
+fn insert_invalid(objects: &mut Configuration, kind: ConfigObjectKind, name: String) {
+    let Configuration { http, tcp, tls, .. } = objects;
+    match kind {
+        ConfigObjectKind::Middleware => _ = http.middlewares.insert(name, Arc::default()),
+        ConfigObjectKind::Service => _ = http.services.insert(name, Arc::default()),
+        ConfigObjectKind::TcpMiddleware => _ = tcp.middlewares.insert(name, Default::default()),
+        ConfigObjectKind::TlsOptions => {
+            // An unreadable revocation list is never rolled back.
+            let client_auth = ClientAuth {
+                client_auth_type: "RequireAndVerifyClientCert".to_owned(),
+                ca_files: Vec::new(),
+                crl_files: vec![format!("-----BEGIN {REVOCATION_LIST}-----")],
+            };
+            tls.options.insert(name, TlsOptions { client_auth, ..TlsOptions::default() });
+        }
+        _ => {}
     }
-    let id = ObjectId::new(ConfigObjectKind::TlsOptions, DEFAULT_TLS_NAME);
-    let written = merged.written_access.get(&id).and_then(|access| access.readable());
-    let written = written.and_then(|objects| objects.tls.options.get(DEFAULT_TLS_NAME));
-    let client_auth = ClientAuth {
-        client_auth_type: "RequireAndVerifyClientCert".to_owned(),
-        ca_files: Vec::new(),
-        crl_files: vec![format!("-----BEGIN {REVOCATION_LIST}-----")],
-    };
-    let may_be_guard = merged.unparsable.contains(&id)
-        && written.is_none_or(|options| options.client_auth != ClientAuth::default());
-    may_be_guard.then(|| TlsOptions { client_auth, ..TlsOptions::default() })
 }
 
 fn distribute_objects<'a, T: Clone + 'a, Map: Extend<(String, T)>>(

@@ -136,6 +136,10 @@ fn mistake_that_decides_no_access_keeps_the_site_up() {
         ("stsSeconds: 1", "stsSeconds: 1y"),
         ("{stsSeconds: 1}", "null"),
         ("headers:", "haeders:"),
+        ("{stsSeconds: 1}", "null, stsSeconds: 1"),
+        ("{headers: {stsSeconds: 1}}", "[{headers: {stsSeconds: 1}}]"),
+        ("{loadBalancer: {servers: [{url: 'http://app'}]}}", "'http://app'"),
+        ("compress: {}", "compress: null"),
         ("{chain: {", "{chain: {colour: red, "),
         ("options: o", "options: o, certResolvr: x"),
         ("sniStrict", "sniStrikt"),
@@ -148,6 +152,8 @@ fn mistake_that_decides_no_access_keeps_the_site_up() {
         check(&[ADD_GUARD, ADD_MTLS], &[mistake, ("[all,", "[all, zip,")], Served);
     }
     check(&[], &[("[all]", "[all, bot]"), ("[x]", "['(']")], Served);
+    check(&[ADD_GUARD, ("{rule:", "{priority: 5, rule:")], &[("priority", "priorty")], Served);
+    check(&[("`a`)", "`a`) && ClientIP(`::1`)")], &[("`::1`)", "`::1`")], Served);
     check(&[], &[("`a`", "`b`"), SERVICE_TYPO], Served);
 }
 
@@ -178,6 +184,8 @@ fn invalid_first_guard_closes_a_public_site() {
         ("options: o", "option: mtls"),
         ("tls: {options: o}", "tsl: {options: mtls}"),
         ("entryPoints", "entryPoint"),
+        ("tls: {options: o}", "options: mtls"),
+        ("`a`)", "`a`) && ClientIP(`::1`"),
         ("{rule:", "{parentRef: [gate], rule:"),
         ("app: {", "app: {middlewars: [lan], "),
         ("headers: {stsSeconds: 1}", "basicAuth: {usersFile: /missing}"),
@@ -229,6 +237,22 @@ async fn each_move_of_a_guard_gets_a_grace_period_but_a_restart_does_not() {
     nodes.edit(&[DELETE_GUARD], Served).edit(&[("    #", "    lan:")], Served);
     tokio::time::advance(Duration::from_secs(60)).await;
     nodes.edit(&[DELETE_GUARD], Served).restart(Closed);
+
+    let mut nodes = Nodes::start(&[ADD_GUARD]);
+    nodes.edit(&[("lan]", "office]")], Served);
+    tokio::time::advance(Duration::from_secs(6)).await;
+    nodes.edit(&[], Closed).edit(&[("    lan:", "    office:")], Served);
+}
+
+#[test]
+fn closed_router_keeps_a_priority_that_fails_to_parse() {
+    for typo in [("priority", "priorty"), ("200", "2OO")] {
+        let mut nodes = Nodes::start(&[("{rule:", "{priority: 200, rule:")]);
+        nodes.edit(&[ADD_GUARD, typo], Closed).edit(&[], Closed).restart(Closed);
+        for node in nodes.control.iter().chain(&nodes.data) {
+            assert_eq!(node.configuration().http.routers["r@file"].priority, 200);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

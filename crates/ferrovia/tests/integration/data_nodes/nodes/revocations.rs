@@ -42,6 +42,8 @@ fn emptied_deleted_and_invalid_guards_admit_no_one_until_they_are_repaired() {
     middlewares["emptied"]["basicAuth"]["users"] = json!([]);
     middlewares["first"] = json!({"basicAuth": {"usres": ["bob:x"]}});
     middlewares.as_object_mut().expect("a map").remove("deleted");
+    // An error in the file must not make the invalid guard count as lost.
+    revoked["tcp"] = json!({"unknown": {}});
     control.write("dynamic.yml", revoked.to_string());
     fs::remove_file(control.path("users")).expect("a file");
     control.write("key", "");
