@@ -34,7 +34,7 @@ pub(super) struct ObjectDifference {
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Extent {
-    /// Both versions have the same options, and lists of the same length.
+    /// Both versions have the same options and users, and lists of the same length.
     Values,
     Structure,
     /// Only one side has the object.
@@ -95,18 +95,29 @@ fn decides_access(key: &str, object: &ConfigObject) -> bool {
 }
 
 fn has_same_structure(one: &ConfigObject, other: &ConfigObject) -> bool {
-    // A users file has a line per user.
-    let lines = |object: &ConfigObject| object.content().split(|byte| *byte == b'\n').count();
     one.is_protected == other.is_protected
-        && lines(one) == lines(other)
+        && user_names(one.content()).eq(user_names(other.content()))
         && without_values(parse(one)) == without_values(parse(other))
+}
+
+/// Returns the name in each `name:hash` line, as a users file has them.
+fn user_names(text: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+    let lines = text.split(|byte| *byte == b'\n');
+    lines.map(|line| line.iter().position(|byte| *byte == b':').map(|end| &line[..end]))
 }
 
 fn without_values(value: Value) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(without_values).collect(),
         Value::Object(options) => {
-            options.into_iter().map(|(name, value)| (name, without_values(value))).collect()
+            let strip = |(name, value): (String, Value)| match value {
+                Value::Array(users) if name == "users" => {
+                    let names = users.iter().map(|it| Some(it.as_str()?.split_once(':')?.0));
+                    (name, names.collect())
+                }
+                value => (name, without_values(value)),
+            };
+            options.into_iter().map(strip).collect()
         }
         _ => Value::Null,
     }

@@ -13,13 +13,14 @@ use crate::revisions::output::ProviderOutput;
 use crate::revisions::tree::{ConfigObject, Revision};
 use crate::revisions::vote::Vote;
 
-/// Each word is a middleware: `u` with a letter per user, or else a header with its value. `d` is
-/// that of a container.
+/// Each word is a middleware: `u` with a letter per user, `p` with one `name:hash`, or else a header
+/// with its value. `d` is that of a container.
 fn output(text: &str) -> ProviderOutput {
     let object = |word: &str| {
         let (name, value) = word.split_at(1);
         let settings = match name {
             "u" => json!({"basicAuth": {"users": Vec::from_iter(value.chars())}}),
+            "p" => json!({"basicAuth": {"users": [value]}}),
             _ => json!({"headers": {"customResponseHeaders": {"X-Value": value}}}),
         };
         let fragment = json!({"configuration": {"http": {"middlewares": {name: settings}}}});
@@ -178,12 +179,18 @@ fn values_that_differ_on_purpose_are_no_lag() {
         "A: hA, B: hB, 2, A: hA2, B: hB2, 30, B: hB3, A: hA3",
         "A: k1, B: k1, A: k1 hA, B: k1 hB",
         "A: hA, B: hB, A stops, B upgrades, A upgrades",
-        "A: ua, B: ub, 30, A stops, 2, A starts",
+        "A: pann:1, B: pann:2, 30, A stops, 2, A starts",
         "A: h1, B: h1 k1",
         "A: h1 d1, B: h1 d1, A: h1 d2, 30, A stops",
     ] {
         check(&format!("data, {steps}, 30"), &[]);
     }
+}
+
+#[test]
+fn other_user_is_no_value_per_node() {
+    check("A: pann:1, B: pann:2, 2, A: pbob:1, 25", &["B stale"]);
+    check("A: pann:1, B: pann:1, B stops, A: pbob:1, A upgrades, B upgrades, 25", &["B stale"]);
 }
 
 #[test]
