@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use config::decode_dynamic::ConfigObjectKind as Kind;
+use config::host_limit::patterns_overlap;
 
 use super::commit::Commit;
 use super::output::{LOCAL_CA_PROVIDER, SourceKind, object_kind, split_object_key};
@@ -36,7 +37,7 @@ impl Leaf {
     }
 
     fn overlaps(&self, other: &Self) -> bool {
-        !self.names.is_disjoint(&other.names)
+        self.names.iter().any(|name| other.names.iter().any(|it| patterns_overlap(name, it)))
     }
 }
 

@@ -292,7 +292,8 @@ impl<'a> Commit<'a> {
         }
     }
 
-    /// Makes the head equal to this node's output, except for the catalogs that it has borrowed.
+    /// Makes the head equal to this node's output, except for the catalogs that it has borrowed,
+    /// and for certificates from a root that nobody has selected.
     pub(super) fn overwrite_all(&mut self) {
         let borrowed = &self.output.borrowed_providers;
         let is_borrowed = |key: &str| {
@@ -304,6 +305,7 @@ impl<'a> Commit<'a> {
             self.overwrite(&key);
             self.checkout.initial_keys.remove(&key);
         }
+        self.keep_trusted_roots();
     }
 
     /// Returns `true` if this node has differed in an object since it joined.
