@@ -79,6 +79,8 @@ pub(super) enum Claim {
     Value(u64),
     /// See [`super::dependencies::Dependencies::access_id`].
     Access(u64),
+    /// A hash of one option's path and value.
+    Option(u64),
     /// It has some version.
     Defined,
     /// Its version may be outdated.
@@ -88,7 +90,7 @@ pub(super) enum Claim {
 impl Claim {
     pub(super) fn id(self, key: &str) -> u64 {
         let seed = match self {
-            Self::Value(hash) | Self::Access(hash) => hash,
+            Self::Value(hash) | Self::Access(hash) | Self::Option(hash) => hash,
             Self::Defined => 1,
             Self::Outdated => 2,
         };
@@ -113,5 +115,5 @@ impl<K: Clone + Ord, V: Clone> RecentVotes<K, V> {
     }
 }
 
-/// For each provider, up to 15 KB per heartbeat.
+/// For each provider, up to 37 KB per heartbeat.
 pub(super) const VALUES_MAX: usize = 256;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use testkit::certificates::TestPki;
 use testkit::temp_dir::TempDir;
 
-use super::inputs::{NodeInput, object, served};
+use super::inputs::{NodeInput, lists_login, object, served};
 use super::network::Network;
 use crate::revisions::checkout::Checkout;
 use crate::revisions::commit::Commit;
@@ -45,29 +45,66 @@ fn settled(network: &mut Network, name: &str) -> Value {
 
 #[test]
 fn new_router_is_closed_until_the_nodes_agree_on_its_access_control() {
-    let agreed = release(&[router(&["login"]), (LOGIN, login("bob"))]);
+    const STAFF: &str = "http.middlewares/staff";
+    let agreed = release(&[router(&["staff"]), (STAFF, login("bob"))]);
     for other in [
-        [router(&[]), (LOGIN, login("bob"))],
-        [router(&["login"]), (LOGIN, login("eve"))],
-        [router(&["login"]), (LOGIN, login("ann"))],
+        [router(&[]), (STAFF, login("bob"))],
+        [router(&["staff"]), (STAFF, login("eve"))],
+        [router(&["login"]), (STAFF, login("bob"))],
     ] {
         let mut network = roll_out(release(&[]), [agreed.clone(), release(&other)]);
         assert_eq!(settled(&mut network, ROUTER)["isUnreadable"], true, "{other:?}");
         network.nodes[2].input = agreed.clone();
         network.read(2);
-        assert_eq!(settled(&mut network, ROUTER), router(&["login"]).1, "{other:?}");
-        assert_eq!(settled(&mut network, LOGIN), login("bob"));
+        assert_eq!(settled(&mut network, ROUTER), router(&["staff"]).1, "{other:?}");
+        assert_eq!(settled(&mut network, STAFF), login("bob"));
     }
 }
 
 #[test]
-fn service_per_node_holds_back_its_routers_but_not_their_new_login() {
+fn release_arrives_with_the_values_of_one_running_node() {
     let service = (SERVICE, json!({"loadBalancer": {"servers": [{"url": "http://NODE"}]}}));
-    for (old, new) in [(router(&["login"]), router(&[])), (router(&[]), router(&["login"]))] {
-        let new = release(&[new, service.clone()]);
-        let mut network = roll_out(release(&[old]), [new.clone(), new]);
-        assert_eq!(settled(&mut network, ROUTER), router(&["login"]).1);
+    let with_rule = |rule: &str, middlewares: &[&str]| {
+        (ROUTER, json!({"rule": rule, "service": "app", "middlewares": middlewares}))
+    };
+    let allowlist = ("http.middlewares/lan", json!({"ipAllowList": {"sourceRange": ["NODE"]}}));
+    let renamed = |(_, settings): (&str, Value)| ("http.routers/renamed", settings);
+    for (old, new) in [
+        (router(&["login"]), vec![router(&[])]),
+        (router(&[]), vec![router(&["login"])]),
+        (router(&[]), vec![router(&["lan"]), allowlist]),
+        (router(&["login"]), vec![renamed(router(&["login"]))]),
+        (router(&[]), vec![renamed(with_rule("Host(`NODE`)", &[]))]),
+        (with_rule("Path(`/a`)", &["login"]), vec![with_rule("PathPrefix(`/`)", &["login"])]),
+        (with_rule("ClientIP(`::NODE`)", &[]), vec![with_rule("ClientIP(`::NODE`)", &["login"])]),
+    ] {
+        let per_node = vec![service.clone(), (LOGIN, login("NODE"))];
+        let [old, new] = [vec![old], new].map(|it| release(&[it, per_node.clone()].concat()));
+        let mut network = roll_out(old, [new.clone(), new.clone()]);
+        let uses_login = new.files.values().any(|(_, it)| lists_login(it));
+        for (name, (_, settings)) in new.files.iter().filter(|it| uses_login || *it.0 != LOGIN) {
+            let versions =
+                ["edge1", "edge2"].map(|node| settings.to_string().replace("NODE", node));
+            let found = settled(&mut network, name).to_string();
+            assert!(versions.contains(&found), "{found} in {:?}", new.files);
+        }
     }
+}
+
+#[test]
+fn login_stays_if_only_one_node_drops_it() {
+    let changed = (ROUTER, json!({"priority": 1, "service": "app", "middlewares": ["login"]}));
+    let new = [release(&[router(&[])]), release(&[changed])];
+    let mut network = roll_out(release(&[router(&["login"])]), new);
+    assert!(lists_login(&settled(&mut network, ROUTER)));
+}
+
+#[test]
+fn user_is_removed_from_a_login_with_a_value_per_node() {
+    let [old, new] = ["bob:hash", "ann:hash"]
+        .map(|user| release(&[(LOGIN, json!({"basicAuth": {"realm": "NODE", "users": [user]}}))]));
+    let mut network = roll_out(old, [new.clone(), new]);
+    assert_eq!(settled(&mut network, LOGIN)["basicAuth"]["users"], json!(["ann:hash"]));
 }
 
 #[test]
@@ -133,6 +170,10 @@ fn new_root_replaces_a_trusted_one_only_when_selected_or_after_the_expiry() {
     for _ in 0..2 {
         assert_eq!(read(&mut reinstalled, &output(&new, Some((&new_root, false)))), ["old"]);
     }
+    let unselected = output(&new, Some((&new_root, false)));
+    let mut publication = Commit::prepare(&reinstalled.0, &reinstalled.1, &unselected, &[]);
+    publication.overwrite_all();
+    assert!(publication.finish().0.object(&new[1].0).is_none());
     let later = ProviderOutput { read_at: i64::MAX, ..output(&new, Some((&new_root, false))) };
     assert_eq!(read(&mut reinstalled.clone(), &later), ["new"]);
     assert_eq!(read(&mut reinstalled, &output(&new, Some((&new_root, true)))), ["new"]);
