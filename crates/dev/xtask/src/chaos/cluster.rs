@@ -9,6 +9,7 @@ use anyhow::Result;
 use serde_json::json;
 
 use super::configuration::{self, ROUTES_FILE, SECRET};
+use super::docker_hosts::DockerHosts;
 use super::etcd::EtcdMember;
 use super::network::{self, CLUSTER_PORT, Host};
 use super::node::Node;
@@ -23,6 +24,10 @@ pub(super) struct Topology {
 }
 
 impl Topology {
+    pub(super) fn has_data_nodes(self) -> bool {
+        self.data_nodes > 0
+    }
+
     pub(super) fn has_etcd(self) -> bool {
         self.etcd_members > 0
     }
@@ -39,6 +44,8 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<Node>,
     pub(super) etcd: Vec<EtcdMember>,
     pub(super) site: Site,
+    /// Only topologies with data nodes have them.
+    pub(super) docker: Option<DockerHosts>,
     /// The release that control nodes get with their routes.
     pub(super) release: Cell<Release>,
 }
@@ -59,12 +66,15 @@ impl Cluster {
         let member =
             |it| EtcdMember::create(Host::create(&format!("etcd{it}"), nodes.len() + it)?, root);
         let etcd = (1..=topology.etcd_members).map(member).collect::<Result<_>>()?;
+        let site = Site::start()?;
+        let docker = topology.has_data_nodes().then(|| DockerHosts::start(site.upstream().port()));
         let cluster = Self {
             topology,
             nodes,
             etcd,
-            site: Site::start()?,
-            release: Cell::new(Release::FIRST),
+            site,
+            docker: docker.transpose()?,
+            release: Cell::new(Release::first(topology.has_data_nodes())),
         };
         for node in &cluster.nodes {
             cluster.configure(node, node.name())?;
@@ -88,7 +98,14 @@ impl Cluster {
         if self.topology.requires_store() {
             options["requireStore"] = true.into();
         }
-        node.write_file("static.yml", &configuration::static_config(node, options))
+        let mut config = configuration::static_config(node, options);
+        if self.topology.has_data_nodes() {
+            configuration::add_local_ca(&mut config, node);
+        }
+        if let Some(docker) = self.docker.as_ref().filter(|_| node.is_control) {
+            config["providers"]["docker"] = docker.provider_config();
+        }
+        node.write_file("static.yml", &format!("{config:#}"))
     }
 
     pub(super) fn spare_index(&self) -> usize {
@@ -116,8 +133,12 @@ impl Cluster {
 
     /// Gives a control node the routes of a generation, and the current release.
     pub(super) fn deploy_routes(&self, node: &Node, generation: u64) -> Result<()> {
-        let routes =
+        let mut routes =
             configuration::routes_config(generation, self.site.upstream(), &self.site.issuer());
+        if self.topology.has_data_nodes() {
+            routes["http"]["routers"]["intranet"] = configuration::intranet_router();
+        }
+        let routes = format!("{routes:#}");
         if !fs::read_to_string(node.path(ROUTES_FILE)).is_ok_and(|deployed| deployed == routes) {
             node.write_file(ROUTES_FILE, &routes)?;
         }

@@ -28,6 +28,9 @@ impl Run<'_> {
         self.log(&format!("  converged after {:.1?}", started.elapsed()));
         self.slowest_convergence = self.slowest_convergence.max(started.elapsed());
         self.probes.add_denials(denials);
+        if let Some(docker) = &self.cluster.docker {
+            docker.settle();
+        }
         self.cluster.nodes.iter().for_each(|node| node.status().round = RoundStatus::default());
         self.ledger.round += 1;
         thread::sleep(PEER_RECOVERY_DELAY.saturating_sub(started.elapsed()));
@@ -42,6 +45,12 @@ impl Run<'_> {
         let expected = self.cluster.release.get().responses();
         for node in self.cluster.members() {
             self.await_responses(node, &expected, Instant::now())?;
+        }
+        if let Some(docker) = &self.cluster.docker {
+            self.cluster.members().try_for_each(|node| docker.check_routes(node))?;
+        }
+        if let Some(client) = self.probes.intranet_client.get() {
+            client.check(self.cluster.data_nodes())?;
         }
         self.check_registers()?;
         let mut denials = Vec::new();

@@ -20,6 +20,8 @@ enum Drill {
     StaleNodes,
     UnbuildableEdit,
     BrokenMerge,
+    SilentDockerHost,
+    StaleDockerView,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,23 +41,29 @@ const DRILLS: [Drill; 7] = [
     Drill::UnbuildableEdit,
     Drill::BrokenMerge,
 ];
+const DOCKER_DRILLS: [Drill; 2] = [Drill::SilentDockerHost, Drill::StaleDockerView];
 
 impl Run<'_> {
     /// Runs each drill once in random order, and then further ones until the time is over.
     pub(super) fn run_deployments(&mut self, duration: Duration) -> Result<()> {
         let started = Instant::now();
         let mut seeds = self.random.fork();
-        let mut drills = DRILLS;
-        for count in (0..).take_while(|count| *count < DRILLS.len() || started.elapsed() < duration)
+        let mut drills = DRILLS.to_vec();
+        if self.cluster.docker.is_some() {
+            drills.extend(DOCKER_DRILLS);
+        }
+        let drill_count = drills.len();
+        for count in (0..).take_while(|count| *count < drill_count || started.elapsed() < duration)
         {
             self.random = seeds.fork();
-            if count % DRILLS.len() == 0 {
+            if count % drill_count == 0 {
                 self.random.shuffle(&mut drills);
             }
-            let drill = drills[count % DRILLS.len()];
+            let drill = drills[count % drill_count];
             self.round = Round::default();
             self.log(&format!("round {}: {drill:?}", self.ledger.round));
             self.editors.set_active(true);
+            self.change_containers();
             self.run_drill(drill).with_context(|| format!("{drill:?}"))?;
             self.editors.set_active(false);
             self.await_convergence()?;
@@ -100,6 +108,8 @@ impl Run<'_> {
             }
             Drill::UnbuildableEdit => self.check_unbuildable_edit(first),
             Drill::BrokenMerge => self.check_broken_merge(order[0], order[1]),
+            Drill::SilentDockerHost => self.check_silent_docker_host(&order),
+            Drill::StaleDockerView => self.check_stale_docker_view(first),
         }
     }
 

@@ -34,6 +34,8 @@ pub(super) enum Fault {
     FullDisk,
     ClockSkew,
     Upgrade,
+    /// One control node, or all, cannot reach one Docker host.
+    DockerHostCut,
     EtcdDown,
     EtcdWiped,
     EtcdFrozen,
@@ -69,6 +71,7 @@ const FAULTS: [Fault; 21] = {
         Upgrade,
     ]
 };
+const DOCKER_FAULTS: [Fault; 4] = [Fault::DockerHostCut; 4];
 const ETCD_FAULTS: [Fault; 4] =
     [Fault::EtcdDown, Fault::EtcdDown, Fault::EtcdWiped, Fault::EtcdWiped];
 
@@ -94,12 +97,16 @@ impl Run<'_> {
             1 => &ETCD_FAULTS,
             _ => &ETCD_MEMBER_FAULTS,
         };
-        let all = [&FAULTS, etcd_faults].concat();
+        let docker_faults: &[Fault] =
+            if self.cluster.docker.is_some() { &DOCKER_FAULTS } else { &[] };
+        let all = [&FAULTS, etcd_faults, docker_faults].concat();
         let fault = match all[self.random.usize(..all.len())] {
             AddNode if std::mem::replace(&mut self.round.has_membership_change, true) => Kill,
             AddNode if !self.cluster.nodes[self.cluster.spare_index()].status().is_absent => {
                 RemoveNode
             }
+            // A node refuses an upgrade that would lose a host's routes.
+            Upgrade if self.round.has_docker_cut => Kill,
             fault => fault,
         };
         // A second wipe could destroy the last copy of everything.
@@ -119,7 +126,7 @@ impl Run<'_> {
         if writes_first {
             self.write_on_node(first)?;
         }
-        let needs_control = fault == Fault::Reinstall;
+        let needs_control = matches!(fault, Fault::Reinstall | Fault::DockerHostCut);
         let Some(index) = self.find_serving_node(first, |it| it.is_control || !needs_control)
         else {
             return Ok(());
@@ -169,6 +176,11 @@ impl Run<'_> {
                 }
                 node.upgrade()
             }
+            Fault::DockerHostCut => {
+                let nodes =
+                    if variant { cluster.control_nodes() } else { std::slice::from_ref(node) };
+                self.cut_docker_host(nodes).map(drop)
+            }
             Fault::EtcdDown => {
                 member().kill();
                 Ok(())
@@ -189,7 +201,8 @@ impl Run<'_> {
     fn record_fault(&mut self, fault: Fault, detail: &str) {
         self.log(&format!("  FAULT {fault:?} {detail}"));
         // A second fault may leave that node as the only running one, whose files then win.
-        if self.round.has_stale_install && self.round.has_fault && fault != Fault::Failover {
+        let may_isolate = !matches!(fault, Fault::Failover | Fault::DockerHostCut);
+        if self.round.has_stale_install && self.round.has_fault && may_isolate {
             for node in self.cluster.data_nodes() {
                 node.status().round.may_get_stale_files = true;
             }

@@ -9,12 +9,15 @@ mod cluster;
 mod configuration;
 mod convergence;
 mod deployments;
+mod docker_drills;
+mod docker_hosts;
 mod edit_effects;
 mod edit_ledger;
 mod editors;
 mod etcd;
 mod faults;
 mod ledger;
+mod local_ca;
 mod membership;
 mod network;
 mod node;
@@ -49,7 +52,8 @@ Needs root, iproute2, nftables and libfaketime.
 
   --topology NAME   pair (default); data-nodes: 3 control and 6 data nodes; etcd: 3 nodes and etcd;
                     etcd-required: 3 nodes with cluster.requireStore, and 3 etcd members
-  --data-nodes N    replaces the topology's number of data nodes
+  --data-nodes N    replaces the topology's number of data nodes. With data nodes, a run also has
+                    a header per node, a local CA and two Docker hosts
   --seconds N       how long to start new rounds; default 300. Each deployment drill runs at least once
   --only PART       deployments or faults; default: a third of the time for deployments
   --edits N         go on until this many concurrent edits are in effect; default 500 per 300 s
@@ -122,6 +126,7 @@ fn run_isolated(binary: &Path) -> Result<()> {
 fn run_cluster(cluster: &Cluster, seed: u64, schedule: &Schedule) -> Result<()> {
     let probes = Probes::default();
     let editors = &Editors::default();
+    let docker = cluster.docker.as_ref();
     let mut run = Run {
         cluster,
         probes: &probes,
@@ -134,12 +139,12 @@ fn run_cluster(cluster: &Cluster, seed: u64, schedule: &Schedule) -> Result<()> 
         valid_session: String::new(),
         fault_counts: BTreeMap::new(),
         slowest_convergence: Duration::ZERO,
-        releases: vec![Release::FIRST],
+        releases: vec![cluster.release.get()],
         slowest_deployment: Duration::ZERO,
     };
     let result = thread::scope(|scope| {
         for node in &cluster.nodes {
-            scope.spawn(|| probes.probe_until_stopped(node));
+            scope.spawn(|| probes.probe_until_stopped(node, docker));
         }
         for (index, node) in cluster.control_nodes().iter().enumerate() {
             let random = run.random.fork();
@@ -195,6 +200,7 @@ struct Round {
     /// A node has started with an empty `dataDir` and the routes of generation 0.
     has_stale_install: bool,
     has_full_disk: bool,
+    has_docker_cut: bool,
     has_new_routes: bool,
     has_membership_change: bool,
     is_removal_pending: bool,
@@ -204,6 +210,9 @@ impl Run<'_> {
     fn run_rounds(&mut self, schedule: &Schedule) -> Result<()> {
         self.repair()?;
         self.await_convergence()?;
+        if self.cluster.topology.has_data_nodes() {
+            self.export_root()?;
+        }
         schedule.deployments.map_or(Ok(()), |duration| self.run_deployments(duration))?;
         let Some(duration) = schedule.faults else { return Ok(()) };
         self.valid_session = self.cluster.site.log_in(&self.cluster.nodes[0])?;
@@ -233,7 +242,7 @@ impl Run<'_> {
             self.sleep_and_check(0..1000)?;
             self.make_random_writes()?;
         }
-        if self.cluster.topology.data_nodes > 0 && self.random.bool() {
+        if self.cluster.topology.has_data_nodes() && self.random.bool() {
             self.sleep_and_check(1000..2000)?;
             self.force_failover()?;
             self.sleep_and_check(3000..4000)?;

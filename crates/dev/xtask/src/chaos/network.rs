@@ -30,6 +30,11 @@ pub(super) fn create() -> Result<()> {
                  type filter hook forward priority 0
                  ip saddr . ip daddr @cuts tcp dport {{ {CLUSTER_PORT}, {ETCD_PORT}, {ETCD_PEER_PORT} }} drop
              }}
+             set mock_cuts {{ type ipv4_addr . inet_service; }}
+             chain silent_mocks {{
+                 type filter hook input priority 0
+                 ip saddr . tcp dport @mock_cuts drop
+             }}
              chain mocks {{
                  type nat hook prerouting priority -100
                  ip daddr {ROUTER} dnat to 127.0.0.1
@@ -45,8 +50,13 @@ pub(super) fn cut_links(links: impl IntoIterator<Item = (Ipv4Addr, Ipv4Addr)>) -
     run_shell(&format!("nft '{}'", links.into_iter().map(add).collect::<String>())).map(drop)
 }
 
+/// Drops the packets from a host to the mock on this port.
+pub(super) fn cut_mock(from: Ipv4Addr, port: u16) -> Result<()> {
+    run_shell(&format!("nft 'add element ip chaos mock_cuts {{ {from} . {port} }}'")).map(drop)
+}
+
 pub(super) fn restore_links() -> Result<()> {
-    run_shell("nft flush set ip chaos cuts").map(drop)
+    run_shell("nft 'flush set ip chaos cuts; flush set ip chaos mock_cuts'").map(drop)
 }
 
 /// A network namespace with one link to the router.

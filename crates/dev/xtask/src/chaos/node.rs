@@ -124,6 +124,7 @@ impl Node {
         fs::create_dir(&directory)?;
         let mut command = self.host.command();
         command
+            .arg(format!("CHAOS_NODE={}", self.name()))
             .arg(format!("LD_PRELOAD={}", find_libfaketime()?.display()))
             .arg(format!("FAKETIME_TIMESTAMP_FILE={}", self.path("clock").display()))
             .args(["FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"])

@@ -1,18 +1,25 @@
 //! The checks that hold at all times: no request fails except at a faulted node, no logout or ban is
-//! undone, and no data node goes back to earlier routes or overrides.
+//! undone, and no data node goes back to earlier routes or overrides. Data nodes also keep a
+//! trusted certificate, and the routes of running containers.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
+use rustls::CertificateError;
 
+use super::docker_hosts::{ContainerSample, DockerHosts};
+use super::local_ca::IntranetClient;
 use super::node::{Node, Phase, Status};
 use super::site::{self, Counter, Counters, Denial};
 
 #[derive(Default)]
 pub(super) struct Probes {
+    /// Set once the root is exported.
+    pub(super) intranet_client: OnceLock<IntranetClient>,
     state: Mutex<State>,
     is_stopped: AtomicBool,
 }
@@ -32,6 +39,15 @@ struct Sample {
     private_status: u16,
     /// The number of a logout or ban that the node did not apply.
     unenforced_denial: Option<usize>,
+    container: Option<ContainerSample>,
+    certificate_error: Option<CertificateError>,
+}
+
+/// What a data node has served so far.
+#[derive(Default)]
+struct History {
+    highest: Counters,
+    containers: BTreeSet<usize>,
 }
 
 impl Probes {
@@ -40,12 +56,12 @@ impl Probes {
     }
 
     /// Sends requests to a node until the run ends.
-    pub(super) fn probe_until_stopped(&self, node: &Node) {
-        let mut highest = Counters::new();
+    pub(super) fn probe_until_stopped(&self, node: &Node, docker: Option<&DockerHosts>) {
+        let mut history = History::default();
         while !self.is_stopped.load(Ordering::SeqCst) {
             let before = *node.status();
             if before.phase != Phase::Faulted
-                && let Err(error) = self.probe(node, before, &mut highest)
+                && let Err(error) = self.probe(node, docker, before, &mut history)
             {
                 return self.lock_state().failures.push(format!("{}: {error:#}", node.name()));
             }
@@ -55,8 +71,14 @@ impl Probes {
         }
     }
 
-    fn probe(&self, node: &Node, before: Status, highest: &mut Counters) -> Result<()> {
-        let sample = self.sample(node);
+    fn probe(
+        &self,
+        node: &Node,
+        docker: Option<&DockerHosts>,
+        before: Status,
+        history: &mut History,
+    ) -> Result<()> {
+        let sample = self.sample(node, docker);
         let after = *node.status();
         let was_faulted = after.outage_count != before.outage_count;
         let sample = match sample {
@@ -77,6 +99,7 @@ impl Probes {
             ensure!(before.round.is_wiped && was_alone(), "write {number} is undone");
         }
         if !node.is_control {
+            let History { highest, containers } = history;
             if before.round.may_get_stale_files || after.round.may_get_stale_files {
                 highest.retain(|counter, _| *counter == Counter::Weight);
             } else {
@@ -84,6 +107,11 @@ impl Probes {
             }
             if before.round.may_lose_state || after.round.may_lose_state {
                 highest.clear();
+                containers.clear();
+            } else if let Some(error) = sample.certificate_error {
+                bail!("the certificate is no longer trusted: {error}");
+            } else if let Some(container) = sample.container {
+                container.check(containers)?;
             }
             for (counter, value) in sample.counters {
                 let earlier = highest.insert(counter, value).unwrap_or_default();
@@ -98,7 +126,7 @@ impl Probes {
         Ok(())
     }
 
-    fn sample(&self, node: &Node) -> Result<Sample> {
+    fn sample(&self, node: &Node, docker: Option<&DockerHosts>) -> Result<Sample> {
         // Half of the samples are of the latest ones, which an old data directory lacks.
         let denial = {
             let denials = &self.lock_state().denials;
@@ -110,7 +138,16 @@ impl Probes {
             None => None,
         };
         let private_status = site::get(node, "/private", "")?.status;
-        Ok(Sample { counters: site::fetch_counters(node)?, private_status, unenforced_denial })
+        let counters = site::fetch_counters(node)?;
+        let container = match docker {
+            Some(docker) if !node.is_control => Some(docker.sample(node)?),
+            _ => None,
+        };
+        let certificate_error = match self.intranet_client.get() {
+            Some(client) if !node.is_control => client.find_certificate_error(node)?,
+            _ => None,
+        };
+        Ok(Sample { counters, private_status, unenforced_denial, container, certificate_error })
     }
 
     pub(super) fn add_denials(&self, denials: Vec<(usize, Denial)>) {
@@ -132,7 +169,7 @@ impl Probes {
     pub(super) fn summary(&self) -> String {
         let State { passed_count, expected_failure_count, .. } = *self.lock_state();
         format!(
-            "{passed_count} probes of 5 requests passed, {expected_failure_count} were cut off by a fault"
+            "{passed_count} probes of 5 to 7 requests passed, {expected_failure_count} were cut off by a fault"
         )
     }
 }

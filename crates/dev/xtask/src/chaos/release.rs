@@ -20,14 +20,17 @@ pub(super) struct Release {
     has_user: bool,
     /// Whether the protected site `/extra` and its file exist.
     has_site: bool,
+    /// Whether a template names the control node in a response header of `/team`.
+    has_node_header: bool,
 }
 
-/// The status, or the release's number, for each request.
+/// The status, the release's number, or 1 for a correct header, for each request.
 pub(super) type Responses = BTreeMap<&'static str, u64>;
 
 impl Release {
-    pub(super) const FIRST: Self =
-        Self { number: 1, has_password: true, has_user: true, has_site: true };
+    pub(super) fn first(has_node_header: bool) -> Self {
+        Self { number: 1, has_password: true, has_user: true, has_site: true, has_node_header }
+    }
 
     /// Returns a release that adds or removes at least one of the password, the user and the site.
     pub(super) fn successor(self, number: u64, random: &mut fastrand::Rng) -> Self {
@@ -37,6 +40,7 @@ impl Release {
             has_password: self.has_password ^ (changes & 1 != 0),
             has_user: self.has_user ^ (changes & 2 != 0),
             has_site: self.has_site ^ (changes & 4 != 0),
+            ..self
         }
     }
 
@@ -56,7 +60,7 @@ impl Release {
     fn files(self) -> [(&'static str, Option<String>); 3] {
         let users: &[&str] = if self.has_user { &["ann", "bob"] } else { &["ann"] };
         let staff: &[&str] = if self.has_password { &["team"] } else { &[] };
-        let main = json!({"http": {
+        let mut main = json!({"http": {
             "routers": {
                 "release": router("/release", &["release"]),
                 "staff": router("/staff", staff),
@@ -64,6 +68,12 @@ impl Release {
             },
             "middlewares": {"release": self.header(), "team": basic_auth(users)},
         }});
+        if self.has_node_header {
+            let headers =
+                json!({"customResponseHeaders": {"X-Served-By": "{{ env `CHAOS_NODE` }}"}});
+            main["http"]["middlewares"]["node"] = json!({"headers": headers});
+            main["http"]["routers"]["team"] = router("/team", &["team", "node"]);
+        }
         let extra = json!({"http": {"routers": {"extra": router("/extra", &["password"])}}});
         [
             ("release.yml", Some(format!("{main:#}"))),
@@ -98,6 +108,7 @@ impl Release {
             ("/staff", status(self.has_password)),
             ("/extra", status(self.has_site)),
             ("bob", status(!self.has_user)),
+            ("node header", self.has_node_header.into()),
         ])
     }
 
@@ -118,6 +129,12 @@ pub(super) fn fetch_responses(node: &Node) -> Result<Responses> {
         responses.insert(path, site::get(node, path, "")?.status.into());
     }
     responses.insert("bob", site::get(node, "/team", &log_in("bob"))?.status.into());
+    // A data node has the value of any control node.
+    let is_expected =
+        |name: &str| if node.is_control { name == node.name() } else { !name.is_empty() };
+    let team = site::get(node, "/team", &log_in("ann"))?;
+    responses
+        .insert("node header", team.head.header("X-Served-By").is_some_and(is_expected).into());
     Ok(responses)
 }
 

@@ -47,12 +47,11 @@ pub(super) enum Counter {
 
 impl Site {
     pub(super) fn start() -> Result<Self> {
-        let start = || {
-            let reply = vec![MockReply { quiet: true, ..MockReply::default() }];
-            let spec = UpstreamSpec { reply, ..UpstreamSpec::default() };
-            MockUpstream::start_plaintext(spec, &RequestLog::default())
+        let site = Self {
+            upstream: start_mock()?,
+            discovery: start_mock()?,
+            token_endpoint: start_mock()?,
         };
-        let site = Self { upstream: start()?, discovery: start()?, token_endpoint: start()? };
         site.discovery.set_reply_override(json_reply(&json!({
             "issuer": site.issuer(),
             "authorization_endpoint": format!("{}/authorize", site.issuer()),
@@ -181,13 +180,19 @@ fn sign_jwt(claims: &Value) -> String {
     format!("{text}.{}", URL_SAFE_NO_PAD.encode(hmac::sign(&key, text.as_bytes())))
 }
 
-fn json_reply(body: &Value) -> Option<MockReply> {
+pub(super) fn start_mock() -> Result<MockUpstream> {
+    let reply = vec![MockReply { quiet: true, ..MockReply::default() }];
+    let spec = UpstreamSpec { reply, ..UpstreamSpec::default() };
+    MockUpstream::start_plaintext(spec, &RequestLog::default())
+}
+
+pub(super) fn json_reply(body: &Value) -> Option<MockReply> {
     let (headers, body) = (vec![JSON_CONTENT_TYPE.to_owned()], Some(body.to_string()));
     Some(MockReply { headers, body, quiet: true, ..MockReply::default() })
 }
 
 /// Returns the address at which the nodes reach a mock.
-fn routed_address(mock: &MockUpstream) -> SocketAddr {
+pub(super) fn routed_address(mock: &MockUpstream) -> SocketAddr {
     (ROUTER, mock.address().port()).into()
 }
 

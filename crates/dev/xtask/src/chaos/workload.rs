@@ -17,8 +17,11 @@ use super::site::{self, Counter, Denial, POOL_API_PATH};
 pub(super) const SERVER_STATES: [&str; 3] = ["ready", "drain", "maint"];
 
 impl Run<'_> {
-    /// Makes three writes, and sometimes changes the routes.
+    /// Makes three writes, and sometimes changes the routes or the containers.
     pub(super) fn make_random_writes(&mut self) -> Result<()> {
+        if self.cluster.docker.is_some() && self.random.bool() {
+            self.change_containers();
+        }
         for _ in 0..2 {
             let first = self.random.usize(..self.cluster.nodes.len());
             self.write_on_node(first)?;
