@@ -88,14 +88,14 @@ impl Cluster {
     pub(super) fn configure(&self, node: &Node, name: &str) -> Result<()> {
         let peer = |node: &Node| SocketAddr::from((node.host.address, CLUSTER_PORT));
         let members = Vec::from_iter(self.etcd.iter().map(|it| it.address().to_string())).join(",");
-        let mut options = match self.topology.has_etcd() {
+        let mut options = match self.topology.has_etcd() && node.is_control {
             true => json!({"store": format!("etcd://{members}")}),
             false => {
                 json!({"peers": Vec::from_iter(self.nodes[..self.spare_index()].iter().map(peer))})
             }
         };
         options["nodeName"] = name.into();
-        if self.topology.requires_store() {
+        if self.topology.requires_store() && node.is_control {
             options["requireStore"] = true.into();
         }
         let mut config = configuration::static_config(node, options);
