@@ -12,6 +12,11 @@ const GUARDED: &str = "http:
     guard: {ipAllowList: {sourceRange: [192.0.2.1]}}
 ";
 
+/// Returns [`GUARDED`] with a middleware that is no guard.
+fn redirecting() -> String {
+    GUARDED.replace("ipAllowList: {sourceRange: [192.0.2.1]}", "redirectScheme: {scheme: https}")
+}
+
 /// A site with the directory `routes`, whose `x.yml` has this text.
 fn prepare(text: &str) -> Site {
     let site = Site::prepare();
@@ -45,14 +50,18 @@ fn findings(site: &Site) -> Vec<serde_json::Value> {
     all.into_iter().filter(|it| it["severity"] == "error" || it["code"] == "empty-file").collect()
 }
 
-/// Breaks the file while the proxy runs, restarts it twice, and upgrades it.
 fn check_survives(broken: &str) {
-    let site = prepare(GUARDED);
+    check_status(GUARDED, broken, 403);
+}
+
+/// Breaks the file while the proxy runs, restarts it twice, and upgrades it.
+fn check_status(good: &str, broken: &str, expected: u16) {
+    let site = prepare(good);
     let proxy = site.start();
     site.write("routes/x.yml", broken);
     eventually_within("a finding", TIMEOUT, || !findings(&site).is_empty());
     let before = (site.status("/x"), findings(&site));
-    assert_eq!(before.0, Some(403), "{broken}");
+    assert_eq!(before.0, Some(expected), "{broken}");
     proxy.stop().expect("it ends well");
     site.start().stop().expect("it ends well");
     let proxy = site.start();
@@ -66,15 +75,20 @@ fn check_survives(broken: &str) {
 #[test]
 fn last_good_version_of_an_unparsable_file_is_restored() {
     check_survives("http: [");
-    check_survives("");
+    check_status(&redirecting(), "", 302);
     check_survives("{{ end }}");
 }
 
 #[test]
 fn last_good_version_of_an_invalid_object_is_restored() {
-    check_survives(&GUARDED.replace("sourceRange", "sourceRang"));
-    check_survives(&GUARDED.replace("192.0.2.1", "no-address"));
+    check_status(&redirecting(), &redirecting().replace("scheme:", "schem:"), 302);
     check_survives(&GUARDED.replace("Path(", "Pat("));
+}
+
+#[test]
+fn invalid_guard_stays_closed() {
+    check_status(GUARDED, &GUARDED.replace("sourceRange", "sourceRang"), 404);
+    check_status(GUARDED, &GUARDED.replace("192.0.2.1", "no-address"), 404);
 }
 
 #[test]
@@ -84,7 +98,7 @@ fn last_good_version_of_an_invalid_section_is_restored() {
 
 #[test]
 fn last_good_version_of_a_renamed_dependency_is_restored() {
-    check_survives(&GUARDED.replace("guard:", "other:"));
+    check_status(&redirecting(), &redirecting().replace("guard:", "other:"), 302);
 }
 
 #[test]
@@ -208,7 +222,7 @@ fn last_good_router_is_restored_once_a_late_provider_supplies_its_service() {
     eventually_within("a route", TIMEOUT, || site.get("/far").as_deref() == Some("far"));
     proxy.stop().expect("it ends well");
     is_away.store(true, Ordering::Relaxed);
-    site.write("routes/x.yml", &good.replace("Path(", "Pat(").replace("192.0.2.1", "no-address"));
+    site.write("routes/x.yml", &good.replace("Path(", "Pat("));
     let proxy = site.start();
     is_away.store(false, Ordering::Relaxed);
     eventually_within("a route", TIMEOUT, || site.get("/far").as_deref() == Some("far"));
