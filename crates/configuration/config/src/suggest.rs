@@ -18,6 +18,12 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     scored.min_by_key(|(edits, _)| *edits).filter(|(edits, _)| *edits <= threshold).map(|it| it.1)
 }
 
+/// Returns `true` if two words of at least three letters differ by at most one edit.
+pub fn is_one_edit_apart(one: &str, other: &str) -> bool {
+    [one, other].iter().all(|word| (3..=WORD_LENGTH_MAX).contains(&word.len()))
+        && strsim::osa_distance(one, other) <= 1
+}
+
 /// Longer words are not misspelled keys, and are expensive to compare.
 const WORD_LENGTH_MAX: usize = 80;
 

@@ -11,7 +11,7 @@ use config::protection::{AccessCheck, Protection, ProtectionModel, RouterView};
 use config::suggest;
 use provider_api::MergedProviderConfig;
 use routing::rule::Rule;
-use routing::split_name;
+use routing::{qualify, split_name};
 
 use super::fail_closed::{FailClosedPolicy, needs_unparsable_service};
 use super::grace_periods::GracePeriods;
@@ -96,6 +96,8 @@ impl RollbackPolicy<'_> {
         match id.kind {
             Kind::Router | Kind::TcpRouter => {
                 good.router(id).zip(written.router(id)).is_some_and(|(old, new)| {
+                    let middlewares = &self.intended_middlewares(id, &old, &new, merged);
+                    let new = RouterView { middlewares, ..new };
                     self.allows_router(&id.name, old, new, &written, suffices)
                 })
             }
@@ -226,6 +228,27 @@ impl RollbackPolicy<'_> {
         drops_requests && !adds_requests || has_guard && gains_requests
     }
 
+    /// Corrects the names that an edit has misspelled, unless they may stand for a guard.
+    fn intended_middlewares(
+        &self,
+        router: &ObjectId,
+        old: &RouterView<'_>,
+        new: &RouterView<'_>,
+        merged: &MergedConfig,
+    ) -> Vec<String> {
+        let kind = if new.is_tcp { Kind::TcpMiddleware } else { Kind::Middleware };
+        let id = |name: &str| ObjectId::new(kind, qualify(name, &router.name));
+        let correct = |name: &String| {
+            let is_written =
+                merged.contains(&id(name)) || merged.written_access.contains_key(&id(name));
+            let mut dropped = old.middlewares.iter().filter(|it| !new.middlewares.contains(it));
+            let meant = dropped
+                .find(|it| !is_written && is_typo_of(name, it) && !self.is_guard(&id(it), merged));
+            meant.unwrap_or(name).clone()
+        };
+        new.middlewares.iter().map(correct).collect()
+    }
+
     /// Returns the existing entry points that a router names, or misspells.
     fn intended_entry_points(&self, router: &RouterView<'_>) -> Vec<String> {
         if router.entry_points.is_empty() && router.parents.is_empty() {
@@ -247,6 +270,14 @@ impl RollbackPolicy<'_> {
             _ => router,
         }
     }
+}
+
+/// Names in a series, such as `chain-1` and `chain-2`, are no typos of each other. Nor are `chain-auth`
+/// and `chain-noauth`.
+fn is_typo_of(written: &str, meant: &str) -> bool {
+    let [written, meant] = [written, meant].map(|name| split_name(name).0);
+    suggest::is_one_edit_apart(written, meant)
+        && written.matches(char::is_numeric).eq(meant.matches(char::is_numeric))
 }
 
 /// Returns the quoted values of a rule, which need not parse.

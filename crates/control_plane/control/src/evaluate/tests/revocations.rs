@@ -298,3 +298,11 @@ fn tcp_service_without_a_valid_address_keeps_its_servers_and_its_finding() {
     assert_eq!(balancer.expect("a load balancer").servers[0].address, "db:5432");
     assert_eq!(control.diagnostics[0].code, "invalid-server-url");
 }
+
+#[test]
+fn typo_in_the_name_of_a_middleware_that_is_no_guard_keeps_the_site() {
+    Nodes::start(&[]).edit(&[("[all]", "[lal]")], Served).restart(Served);
+    for other in ["[all2]", "[noall]", "[all, lal]", "[lal, lan]"] {
+        Nodes::start(&[]).edit(&[("[all]", other)], Closed);
+    }
+}
