@@ -144,7 +144,7 @@ impl<'a> Commit<'a> {
         if is_outdated && (received.value == last.value || self.is_contradicted(key)) {
             self.hold(key, Divergence::behind(received.value, last.version));
         } else if received.value != last.value {
-            if self.replaying.contains(provider) {
+            if self.replays(key) {
                 let version = self.find_replaced(key, &last).unwrap_or(last.version);
                 self.hold(key, Divergence::behind(received.value, version));
             } else if is_deployed(provider) && !adds_protection
@@ -164,7 +164,9 @@ impl<'a> Commit<'a> {
                 // The node that wrote the winner may never come back to correct it.
                 self.hold(key, received);
             }
-        } else if self.is_delivered_again(key) && !self.lags(provider) {
+        } else if self.is_delivered_again(key)
+            && !(self.lags(provider) && self.is_contradicted(key))
+        {
             self.hold(key, received);
         } else if SourceKind::of(provider) == SourceKind::Engine
             && entry.is_none_or(|entry| entry.object.is_none())
@@ -216,10 +218,11 @@ impl<'a> Commit<'a> {
             let is_unseen = has_lost_hosts
                 && SourceKind::of(provider) == SourceKind::Engine
                 && self.may_lack(key);
-            if self.replaying.contains(provider) && is_deployed(provider) {
+            if self.replays(key) && is_deployed(provider) {
                 self.hold(key, Divergence::behind(received.value, version));
             } else if is_unseen
                 || waiting.contains(provider)
+                || self.replaying.contains(provider) && is_deployed(provider)
                 || lacks_routes && self.is_dependent_loss(key)
             {
                 self.hold(key, received);
@@ -227,6 +230,11 @@ impl<'a> Commit<'a> {
                 self.write(key);
             }
         }
+    }
+
+    /// A value that all running nodes have is no replay. They may differ only in values per node.
+    fn replays(&self, key: &str) -> bool {
+        self.replaying.contains(split_object_key(key).0) && self.is_contradicted(key)
     }
 
     /// A lagging node replays if the cluster has already replaced its whole new output, or each new

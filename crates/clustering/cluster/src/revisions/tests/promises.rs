@@ -41,3 +41,14 @@ fn node_that_has_missed_more_changes_than_a_history_holds_is_not_promoted() {
     two.merge(&one.head);
     assert_eq!(two.read("m0", None), "m40");
 }
+
+#[test]
+fn file_that_all_nodes_receive_again_wins_beside_a_value_per_node() {
+    let (mut canary, mut one) = pair("a0 b0 k1", &[]);
+    let mut two = Node::default();
+    two.read("a0 b0 k2", Some(&one));
+    canary.read("a0 k1", None);
+    one.read("a0 b0 k1", Some(&canary));
+    assert_eq!(two.read("a0 b0 k2", Some(&one)), "a0 k1");
+    assert_eq!(one.read("a1 b0 k1", Some(&two)), "a1 b0 k1");
+}
