@@ -143,6 +143,14 @@ impl ReloadableSource {
         Self::new(option, location, content, parse).expect("the parser accepts any content")
     }
 
+    /// Returns a rebuild trigger for the same file, unless this source is one.
+    pub fn to_rebuild_trigger(&self) -> Option<Self> {
+        self.typed_value::<BuildTimeFileContent>().is_none().then(|| {
+            let content = self.last_content.load().content.clone();
+            Self::new_rebuild_trigger(self.option_name, self.location.clone(), content)
+        })
+    }
+
     /// The value; `None` if it has another type.
     pub fn typed_value<T: Send + Sync + 'static>(&self) -> Option<Reloadable<T>> {
         Arc::clone(&self.value).downcast().ok().map(Reloadable)

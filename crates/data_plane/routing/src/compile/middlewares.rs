@@ -296,6 +296,13 @@ impl<'a> MiddlewareBuilder<'a> {
         built.map(|cached| cached.built_parts)
     }
 
+    /// Builds a failed middleware again when one of its files changes, also one that could be parsed.
+    fn retry_on_change(&mut self, name: &str, sources: &[Arc<ReloadableSource>]) {
+        let triggers = sources.iter().filter_map(|source| source.to_rebuild_trigger());
+        let watched = sources.iter().cloned().chain(triggers.map(Arc::new));
+        self.failed_build_sources.extend(watched.map(|source| (name.to_owned(), source)));
+    }
+
     fn build_uncached(
         &mut self,
         name: &str,
@@ -364,9 +371,7 @@ impl<'a> MiddlewareBuilder<'a> {
         let built = match built {
             Ok(built) => built,
             Err(error) => {
-                // Retry with the next configuration, or when one of its files appears.
-                let sources = sources.iter().map(|source| (name.to_owned(), Arc::clone(source)));
-                self.failed_build_sources.extend(sources);
+                self.retry_on_change(name, &sources);
                 let error = service_error.unwrap_or_else(|| {
                     let cause =
                         read_failure.or_else(|| find_unreadable_file(settings, &error.message));

@@ -57,6 +57,19 @@ fn emptied_deleted_and_invalid_guards_admit_no_one_until_they_are_repaired() {
     check([&control, &data], OPEN);
 }
 
+#[test]
+fn users_file_that_is_empty_at_startup_applies_once_it_has_a_user() {
+    let mut node = Node::control("control");
+    let login = json!({"basicAuth": {"usersFile": "users"}});
+    node.write("users", "");
+    node.write("dynamic.yml", sites(&[("users", login), ("public", Value::Null)]).to_string());
+    node.start();
+    node.wait_for_status("public", OPEN);
+    node.wait_for_status("users", 404);
+    node.write("users", format!("ann:{HASH}"));
+    node.wait_for_status("users", 401);
+}
+
 fn check(nodes: [&Node; 2], expected: u16) {
     for node in nodes {
         node.wait_for_status("public", OPEN);
