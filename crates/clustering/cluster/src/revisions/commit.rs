@@ -301,7 +301,7 @@ impl<'a> Commit<'a> {
     }
 
     /// Makes the head equal to this node's output, except for the catalogs that it has borrowed,
-    /// and for certificates from a root that nobody has selected.
+    /// and for certificates from an unselected root.
     pub(super) fn overwrite_all(&mut self) {
         let borrowed = &self.output.borrowed_providers;
         let is_borrowed = |key: &str| {
