@@ -55,6 +55,7 @@ use util::terminal;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    system::disable_huge_pages();
     if let Some(code) = supervisor::run_if_supervisor()
         .or_else(|| upgrade_features::list_if_requested().map(print_output))
     {

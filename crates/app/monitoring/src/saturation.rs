@@ -31,6 +31,9 @@ pub fn configure(
     static PANIC_HOOK: Once = Once::new();
     PANIC_HOOK.call_once(count_panics);
     let limit = configuration.core.as_ref().and_then(Core::memory_limit_bytes);
+    data_plane.disable_load_shedding(
+        configuration.core.as_ref().is_some_and(|core| core.disable_load_shedding),
+    );
     if let Err(error) = data_plane.limit_memory(limit) {
         tracing::error!(%error, "failed to start the memory monitor");
     }
@@ -100,9 +103,14 @@ pub(crate) fn process_families(data_plane: &DataPlane) -> Vec<MetricFamilySnapsh
     families
 }
 
-pub(crate) fn in_flight_family() -> Option<MetricFamilySnapshot> {
+pub(crate) fn service_families() -> impl Iterator<Item = MetricFamilySnapshot> {
     let help = "Requests or TCP connections in flight, by the service of their router.";
-    let mut family = MetricFamilySnapshot::new("ferrovia_service_requests_in_flight", help, Gauge);
+    let mut in_flight =
+        MetricFamilySnapshot::new("ferrovia_service_requests_in_flight", help, Gauge);
+    let help = "Memory that the requests or TCP connections of a service hold.";
+    let mut memory = MetricFamilySnapshot::new("ferrovia_service_memory_bytes", help, Gauge);
+    let help = "File descriptors that the requests or TCP connections of a service hold.";
+    let mut descriptors = MetricFamilySnapshot::new("ferrovia_service_open_fds", help, Gauge);
     // Workers can wait for the list's lock, so the samples are built afterward.
     let mut loads = Vec::new();
     ServiceLoad::for_each(|load| loads.push(Arc::clone(load)));
@@ -112,9 +120,11 @@ pub(crate) fn in_flight_family() -> Option<MetricFamilySnapshot> {
             ServiceProtocol::Tcp => "tcp",
         };
         let labels = [("protocol", protocol), ("service", &load.name)];
-        family.push_sample(&labels, load.in_flight.load(Relaxed) as f64);
+        in_flight.push_sample(&labels, load.in_flight() as f64);
+        memory.push_sample(&labels, load.memory_bytes() as f64);
+        descriptors.push_sample(&labels, load.descriptors() as f64);
     }
-    (!family.samples.is_empty()).then_some(family)
+    [in_flight, memory, descriptors].into_iter().filter(|family| !family.samples.is_empty())
 }
 
 fn count_panics() {

@@ -31,6 +31,7 @@ pub use own::files::{
     HAS_FILE_EVENTS, OPEN_FOR_STAT, has_exact_name, is_memory_backed, is_mount_point, open_beneath,
     open_file_path, read_from_page_cache,
 };
+pub use own::memory::{disable_huge_pages, resume_buffer_autotuning, shortest_round_trip};
 pub use own::packets::{HAS_PACKET_STEERING, steer_packets};
 pub use own::processes::{
     HAS_SUBREAPER, become_subreaper, describe_port_owner, find_process, is_sighup_ignored,

@@ -12,6 +12,7 @@ mod ip_range;
 pub mod memory_pressure;
 pub mod pcre;
 pub mod percent;
+pub mod reload_room;
 pub mod rfc3339;
 mod set_associative;
 pub mod shell;

@@ -12,9 +12,9 @@ pub enum MemoryPressure {
     LimitCredit,
     SkipCompression,
     CloseIdle,
-    /// The services that hold the most get no further requests.
+    /// The services that cause the shortage get no further requests.
     RefuseRequests,
-    /// Listeners pause, and the service that holds the most loses its newest requests.
+    /// The main cause loses its largest requests.
     AbortRequests,
 }
 

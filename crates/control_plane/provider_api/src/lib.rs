@@ -8,6 +8,7 @@
 //! Start at `provider.rs`.
 //!
 //! - Running and restarting providers: `supervisor.rs`
+//! - Waiting for the memory of a reload: `reload_gate.rs`
 //! - Merging their sources: `sources/`
 //! - Conflicting names in labels and tags: `sources/conflicts/`, `service_identity.rs`
 //! - Catalog and key-value providers: `RemoteSource` in `remote_source.rs`
@@ -19,6 +20,7 @@ mod host_regexp;
 mod local_sources;
 mod pausable_clock;
 mod provider;
+pub mod reload_gate;
 pub mod remote_source;
 mod service_identity;
 mod sources;

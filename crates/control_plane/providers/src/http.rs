@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use clients::{HttpClientOptions, OutboundHttpClient, Url};
 use config::Diagnostic;
-use config::decode_dynamic::{DecodedConfig, decode_text};
+use config::decode_dynamic::{DecodedConfig, decode_text_with};
 use config::parse::{FileFormat, decode_unicode};
 use config::static_config::HttpProvider as Settings;
 use http::{HeaderName, HeaderValue, Request};
+use provider_api::reload_gate::await_room_to_parse;
 use provider_api::{
     ConfigFragment, Provider, ProviderContext, ProviderFuture, UnmergedProviderConfig,
 };
@@ -100,7 +101,13 @@ impl<'a> HttpPoller<'a> {
             return Err(finding.with_hint("if this is intended, return {}"));
         }
         let before = self.last_response.as_ref().map(|(_, content)| &**content);
-        let decoded = decode_text(text.into(), &self.redacted_url, FileFormat::Yaml, before)?;
+        let decoded = decode_text_with(
+            text.into(),
+            &self.redacted_url,
+            FileFormat::Yaml,
+            before,
+            await_room_to_parse,
+        )?;
         let content = Arc::new(decoded);
         self.last_response = Some((body, Arc::clone(&content)));
         Ok(content)

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use bytes::{Bytes, BytesMut};
 use header_list::HeaderList;
 use telemetry::ReasonCode;
+use telemetry::memory_charge::MemoryCharge;
 
 /// A message body.
 #[derive(Default)]
@@ -190,19 +191,20 @@ impl Body {
         if self.length().is_some_and(|length| length > limit) {
             return Ok(BufferOutcome::TooLarge(self));
         }
-        let mut buffered = BytesMut::new();
+        let mut buffered = ChargedBuffer::default();
         while let Some(frame) = self.next_frame().await {
             let BodyFrame::Data(data) = frame? else { continue };
-            buffered.extend_from_slice(&data);
-            if buffered.len() as u64 > limit {
-                let prefix = buffered.freeze();
+            buffered.bytes.extend_from_slice(&data);
+            buffered.charge.add(data.len());
+            if buffered.bytes.len() as u64 > limit {
+                let prefix = Bytes::from_owner(buffered);
                 return Ok(BufferOutcome::TooLarge(Self::Stream(Box::new(PrefixedBody {
                     prefix,
                     rest: self,
                 }))));
             }
         }
-        Ok(BufferOutcome::Whole(buffered.freeze()))
+        Ok(BufferOutcome::Whole(Bytes::from_owner(buffered)))
     }
 }
 
@@ -217,6 +219,18 @@ pub enum BufferOutcome {
     Whole(Bytes),
     /// The body is longer than the limit; it can still be streamed from its first byte.
     TooLarge(Body),
+}
+
+#[derive(Default)]
+struct ChargedBuffer {
+    bytes: BytesMut,
+    charge: MemoryCharge,
+}
+
+impl AsRef<[u8]> for ChargedBuffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// A buffered prefix followed by the rest of a body.

@@ -23,6 +23,7 @@ use telemetry::saturation::ShedCause;
 use tokio::sync::Notify;
 use util::memory_pressure::MemoryPressure;
 
+use crate::current_work;
 use crate::work::Work;
 
 /// The tick interval, which is also how late a deadline may fire.
@@ -65,7 +66,9 @@ pub(crate) struct DeadlineTimer {
     /// Set if the task serves a client connection.
     entry_point: OnceCell<Arc<str>>,
     /// The request or TCP connection that the task serves, within a [`WorkScope`].
-    pub(crate) work: RefCell<Option<Box<Work>>>,
+    pub(crate) work: RefCell<Option<Rc<Work>>>,
+    /// The size of the latest request head.
+    pub(crate) head_bytes: Cell<u32>,
 }
 
 /// Ends the work of a timer on drop.
@@ -74,8 +77,9 @@ pub(crate) struct WorkScope<'a>(pub(crate) &'a DeadlineTimer);
 impl Drop for WorkScope<'_> {
     #[inline]
     fn drop(&mut self) {
+        current_work::replace(None);
         // The timer serves another request next.
-        if self.0.work.take().is_some_and(|work| work.is_aborted) {
+        if self.0.work.take().is_some_and(|work| work.is_aborted.get()) {
             self.0.clear_abort();
         }
     }
@@ -297,7 +301,7 @@ impl CoarseClock {
         }
     }
 
-    pub(crate) fn for_each_work(&self, mut visit: impl FnMut(&Rc<DeadlineTimer>, &Work)) {
+    pub(crate) fn for_each_work(&self, mut visit: impl FnMut(&Rc<DeadlineTimer>, &Rc<Work>)) {
         for timer in self.timers.borrow().iter() {
             if let Some(work) = &*timer.work.borrow() {
                 visit(timer, work);
@@ -377,7 +381,7 @@ impl DeadlineTimer {
     /// Returns `true` if its work was aborted to free memory.
     #[inline]
     pub(crate) fn is_shed(&self) -> bool {
-        self.is_aborted() && self.work.borrow().as_ref().is_some_and(|work| work.is_aborted)
+        self.is_aborted() && self.work.borrow().as_ref().is_some_and(|work| work.is_aborted.get())
     }
 
     pub(crate) fn abort(&self) {

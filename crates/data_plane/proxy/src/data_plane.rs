@@ -216,7 +216,6 @@ impl DataPlane {
     /// that they started with.
     pub fn publish_snapshot(&self, snapshot: Arc<RoutingSnapshot>) -> Arc<RoutingSnapshot> {
         let previous = self.workers.snapshot.swap(snapshot);
-        self.workers.overload.is_reconfigured.store(true, std::sync::atomic::Ordering::Relaxed);
         self.workers.broadcast(|_| WorkerCommand::Tick);
         previous
     }

@@ -25,7 +25,8 @@
 //! - UDP: `udp/`
 //! - Zero-copy with `splice`: `net/pipe_pool.rs`; `http1/splice.rs` for responses
 //! - Running short of memory or file descriptors: `overload/`; `work.rs` counts what each service
-//!   holds, `accept_pause.rs` pauses listeners, and `coarse_clock.rs` picks the idle clients to close
+//!   holds, through `current_work.rs`. `accept_pause.rs` pauses listeners, and
+//!   `coarse_clock.rs` picks the idle clients to close
 //!
 //! # Requests
 //!
@@ -83,6 +84,7 @@ mod accept_pause;
 mod coarse_clock;
 mod connection_limit;
 mod connection_log;
+mod current_work;
 mod data_plane;
 mod deadline;
 pub mod dry_run;

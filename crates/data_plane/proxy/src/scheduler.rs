@@ -21,6 +21,8 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Notify;
 
 use crate::coarse_clock::CoarseClock;
+use crate::current_work;
+use crate::work::Work;
 
 /// A connection's time per round, in nanoseconds like all credit.
 const QUANTUM: i64 = 400_000;
@@ -192,7 +194,7 @@ impl TimeShare {
     /// Spawns a task on this share. It cannot be aborted, because later waiters depend on its turn.
     #[inline]
     pub(crate) fn spawn(self: Rc<Self>, future: impl Future<Output = ()> + 'static) {
-        tokio::task::spawn_local(Scheduled { future, share: self, ticket: None });
+        tokio::task::spawn_local(Scheduled { future, share: self, ticket: None, work: None });
     }
 
     /// Counts the tasks that are ready, but wait for credit.
@@ -309,6 +311,7 @@ pin_project_lite::pin_project! {
         future: F,
         share: Rc<TimeShare>,
         ticket: Option<u32>,
+        work: Option<Rc<Work>>,
     }
 }
 
@@ -320,7 +323,7 @@ impl<F: Future> Future for Scheduled<F> {
         let Some(_turn) = this.share.acquire(this.ticket, context.waker()) else {
             return Poll::Pending;
         };
-        this.future.poll(context)
+        current_work::scope(this.work, || this.future.poll(context))
     }
 }
 

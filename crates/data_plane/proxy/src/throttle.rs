@@ -14,6 +14,8 @@ use std::time::Instant;
 use exchange::{BandwidthBuckets, ByteBucket};
 use tokio::time::Sleep;
 
+use crate::current_work::watch_write;
+
 /// The end of the latest wait of a request's throttles. Timeouts do not blame a peer for it.
 pub(crate) type DelayedUntil = Rc<Cell<Option<Instant>>>;
 
@@ -79,7 +81,7 @@ impl Throttle {
         context: &mut Context<'_>,
     ) -> Poll<usize> {
         for account in &mut self.accounts {
-            length = ready!(account.poll_credit(length, context));
+            length = ready!(watch_write(account.poll_credit(length, context)));
         }
         Poll::Ready(length)
     }

@@ -3,26 +3,41 @@
 //! The record of a request or TCP connection in flight. It is kept in its task's timer, so the
 //! clock's list of timers is also the list of a worker's work.
 
+use std::cell::{Cell, OnceCell};
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Instant, SystemTime};
 
-use exchange::{Body, Exchange};
-use header_list::HeaderList;
+use exchange::Exchange;
 use http::{Method, StatusCode};
 use routing::Route;
 use smallvec::SmallVec;
-use telemetry::saturation::{InFlightRequest, ServiceLoad, ShedCause};
+use telemetry::memory_charge::MemoryAccount;
+use telemetry::saturation::{InFlightRequest, ServiceLoad, ShedCause, WORK_BYTES};
+
+use crate::flow_control::INITIAL_WINDOW;
 
 /// Counts toward its service's load as long as it lives.
 pub(crate) struct Work {
     pub(crate) load: Arc<ServiceLoad>,
     pub(crate) started_at: Instant,
     /// Set once the response has started.
-    pub(crate) status: Option<StatusCode>,
-    pub(crate) is_aborted: bool,
-    is_transfer: bool,
+    pub(crate) status: Cell<Option<StatusCode>>,
+    pub(crate) is_aborted: Cell<bool>,
+    has_own_client_socket: bool,
+    has_own_upstream_socket: Cell<bool>,
+    /// Whether a receiver has refused data in the current poll.
+    has_backpressure: Cell<bool>,
+    /// What it counts for because of backpressure: in buffers, and in sockets.
+    stalled_bytes: Cell<Option<(u32, u32)>>,
+    /// The size of its request head, if that is large.
+    head_bytes: u32,
+    /// Bytes that it has read from its own sockets, and the receive buffer of the last of those.
+    read_bytes: Cell<u64>,
+    receive_buffer_bytes: Cell<u32>,
+    account: OnceCell<Arc<MemoryAccount>>,
     /// `None` for TCP, and for routers whose requests are not recorded.
     description: Option<Description>,
 }
@@ -39,22 +54,37 @@ struct Description {
 impl Work {
     /// Allocates: once.
     #[inline]
-    pub(crate) fn new(load: &Arc<ServiceLoad>, started_at: Instant) -> Box<Self> {
-        load.in_flight.fetch_add(1, Relaxed);
-        Box::new(Self {
+    pub(crate) fn new(
+        load: &Arc<ServiceLoad>,
+        started_at: Instant,
+        has_own_client_socket: bool,
+    ) -> Rc<Self> {
+        load.add(1, 1 + u8::from(has_own_client_socket));
+        Rc::new(Self {
             load: Arc::clone(load),
             started_at,
-            status: None,
-            is_aborted: false,
-            is_transfer: false,
+            status: Cell::new(None),
+            is_aborted: Cell::new(false),
+            has_own_client_socket,
+            has_own_upstream_socket: Cell::new(true),
+            has_backpressure: Cell::new(false),
+            stalled_bytes: Cell::new(None),
+            head_bytes: 0,
+            read_bytes: Cell::new(0),
+            receive_buffer_bytes: Cell::new(0),
+            account: OnceCell::new(),
             description: None,
         })
     }
 
     #[inline]
-    pub(crate) fn record_request(&mut self, route: &Route, exchange: &Exchange) {
+    pub(crate) fn record_request(&mut self, route: &Route, exchange: &Exchange, head_bytes: u32) {
         let request = &exchange.request;
-        self.record_body(&request.body, &request.headers);
+        if u64::from(head_bytes) > WORK_BYTES / 2 {
+            // It is held as received, and as sent.
+            self.head_bytes = head_bytes.saturating_mul(2);
+            self.load.buffer_bytes.fetch_add(self.head_bytes.into(), Relaxed);
+        }
         if !route.observability.access_logs {
             return;
         }
@@ -70,19 +100,76 @@ impl Work {
         description.host_and_path.extend_from_slice(truncate(request.path().as_bytes()));
     }
 
-    /// Counts the work as a transfer if the body can fill buffers.
     #[inline]
-    pub(crate) fn record_body(&mut self, body: &Body, headers: &HeaderList) {
-        let is_large = match body.length() {
-            Some(length) => length > TRANSFER_BYTES_MIN,
-            None => !headers.get(http::header::CONTENT_TYPE).is_some_and(|value| {
-                let value = value.as_bytes();
-                value.starts_with(b"text/event-stream") || value.starts_with(b"application/grpc")
-            }),
-        };
-        if is_large && !std::mem::replace(&mut self.is_transfer, true) {
-            self.load.transfers.fetch_add(1, Relaxed);
+    pub(crate) fn record_shared_upstream(&self) {
+        if self.has_own_upstream_socket.replace(false) {
+            self.load.subtract(0, 1);
         }
+    }
+
+    #[inline]
+    pub(crate) fn record_backpressure(&self) {
+        self.has_backpressure.set(true);
+    }
+
+    /// Now and then, calls `inspect_source` for the size of the source's receive buffer.
+    #[inline]
+    pub(crate) fn record_read(&self, bytes: usize, inspect_source: impl FnOnce() -> usize) {
+        let before = self.read_bytes.get();
+        let total = before + bytes as u64;
+        self.read_bytes.set(total);
+        // The kernel doubles a buffer quickly at first.
+        let interval = (before + 1).next_power_of_two().clamp(WORK_BYTES, INSPECTION_INTERVAL_MAX);
+        if total / interval > before / interval {
+            self.receive_buffer_bytes.set(inspect_source() as u32);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn end_poll(&self) {
+        if self.has_backpressure.get() || self.stalled_bytes.get().is_some() {
+            self.update_stall(self.has_backpressure.take());
+        }
+    }
+
+    /// Under backpressure, every buffer between the sender and the receiver fills.
+    #[inline(never)]
+    fn update_stall(&self, is_stalled: bool) {
+        let next = is_stalled.then(|| {
+            let is_stream_upload = !self.has_own_client_socket && self.status.get().is_none();
+            let window = if is_stream_upload { INITIAL_WINDOW } else { 0 };
+            (STALLED_CHUNK_BYTES + window, self.receive_buffer_bytes.get() + STALLED_SOCKET_BYTES)
+        });
+        let previous = self.stalled_bytes.replace(next);
+        if previous == next {
+            return;
+        }
+        if let Some((buffer_bytes, socket_bytes)) = next {
+            self.load.buffer_bytes.fetch_add(buffer_bytes.into(), Relaxed);
+            self.load.socket_capacity.fetch_add(socket_bytes.into(), Relaxed);
+        }
+        if let Some((buffer_bytes, socket_bytes)) = previous {
+            self.load.buffer_bytes.fetch_sub(buffer_bytes.into(), Relaxed);
+            self.load.socket_capacity.fetch_sub(socket_bytes.into(), Relaxed);
+        }
+    }
+
+    pub(crate) fn account(&self) -> Arc<MemoryAccount> {
+        Arc::clone(self.account.get_or_init(|| MemoryAccount::new(&self.load)))
+    }
+
+    /// Returns what an abort would free.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let (buffer_bytes, socket_capacity) = self.stalled_bytes.get().unwrap_or_default();
+        let socket_bytes = u64::from(socket_capacity)
+            .saturating_mul(self.load.socket_bytes.load(Relaxed))
+            / self.load.socket_capacity.load(Relaxed).max(1);
+        let charged_bytes = self.account.get().map_or(0, |account| account.bytes());
+        WORK_BYTES
+            + u64::from(self.head_bytes)
+            + u64::from(buffer_bytes)
+            + socket_bytes
+            + charged_bytes
     }
 
     pub(crate) fn is_listed(&self) -> bool {
@@ -100,7 +187,7 @@ impl Work {
             path: String::from_utf8_lossy(path).into_owned(),
             router: Arc::clone(&description.router),
             service: Arc::clone(&self.load.name),
-            status: self.status.map(|status| status.as_u16()),
+            status: self.status.get().map(|status| status.as_u16()),
         })
     }
 }
@@ -108,9 +195,12 @@ impl Work {
 impl Drop for Work {
     #[inline]
     fn drop(&mut self) {
-        self.load.in_flight.fetch_sub(1, Relaxed);
-        if self.is_transfer {
-            self.load.transfers.fetch_sub(1, Relaxed);
+        let descriptors =
+            u8::from(self.has_own_client_socket) + u8::from(self.has_own_upstream_socket.get());
+        self.load.subtract(1, descriptors);
+        if self.head_bytes > 0 || self.stalled_bytes.get().is_some() {
+            self.load.buffer_bytes.fetch_sub(self.head_bytes.into(), Relaxed);
+            self.update_stall(false);
         }
     }
 }
@@ -126,7 +216,11 @@ fn truncate(text: &[u8]) -> &[u8] {
     &text[..text.len().min(TEXT_BYTES_MAX)]
 }
 
-pub(crate) const TRANSFER_BYTES_MIN: u64 = 128 << 10;
+/// A chunk that waits, and its TLS record.
+const STALLED_CHUNK_BYTES: u32 = 32 << 10;
+/// Unsent and unacknowledged data.
+const STALLED_SOCKET_BYTES: u32 = 256 << 10;
+const INSPECTION_INTERVAL_MAX: u64 = 512 << 10;
 /// More than the request log shows, so that its redaction sees where the text was cut.
 const TEXT_BYTES_MAX: usize = 264;
 const METHOD_LENGTH_MAX: usize = 20;

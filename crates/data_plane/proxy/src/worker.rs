@@ -20,7 +20,7 @@ use crate::listener::EntryPoint;
 use crate::multiplexed::flood::AbuseCounters;
 use crate::net::PipePool;
 use crate::observe::{FailureLog, Observers};
-use crate::overload::census::Census;
+use crate::overload::blame::Blame;
 use crate::scheduler::{Scheduler, TimeShare};
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::server_watch::ServerWatches;
@@ -46,8 +46,8 @@ pub(crate) struct Worker {
     pub(crate) background_request_count: Rc<Cell<usize>>,
     /// The state of the generator that samples visits.
     pub(crate) visit_random: Cell<u64>,
-    /// The latest census, and the tick in which it was taken.
-    pub(crate) census: Cell<Option<(Instant, Census)>>,
+    /// Who causes a shortage of descriptors, and the tick in which that was decided.
+    pub(crate) descriptor_blame: Cell<Option<(Instant, Blame)>>,
     pub(crate) workers: Arc<WorkerPool>,
     snapshot: RefCell<Cache<Arc<ArcSwap<RoutingSnapshot>>, Arc<RoutingSnapshot>>>,
     subrequest_client: Rc<dyn SubrequestClient>,
@@ -88,7 +88,7 @@ impl Worker {
                 observers: Rc::new(observers),
                 background_request_count: Rc::default(),
                 visit_random: Cell::new(fastrand::u64(..) | 1),
-                census: Cell::new(None),
+                descriptor_blame: Cell::new(None),
                 workers,
                 snapshot,
                 subrequest_client: client(false),

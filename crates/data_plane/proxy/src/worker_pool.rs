@@ -178,7 +178,7 @@ pub(crate) enum WorkerCommand {
     /// Close some idle client connections, to free file descriptors or memory.
     EvictIdle,
     /// Abort a share of the work of these services, to free memory.
-    AbortNewest(Vec<(Arc<ServiceLoad>, f64)>),
+    AbortLargest(Vec<(Arc<ServiceLoad>, f64)>),
     /// Reply with the oldest requests in flight.
     ListOldest(std::sync::mpsc::Sender<Vec<InFlightRequest>>),
     /// Abort all connections, including in-flight requests.

@@ -90,7 +90,7 @@ async fn run(
             WorkerCommand::Tick => worker.clock.resume(),
             WorkerCommand::Drain => worker.clock.wake_all(),
             WorkerCommand::EvictIdle => worker.clock.evict_idle(),
-            WorkerCommand::AbortNewest(shares) => in_flight::abort_newest(&worker.clock, &shares),
+            WorkerCommand::AbortLargest(shares) => in_flight::abort_largest(&worker.clock, &shares),
             WorkerCommand::ListOldest(reply) => {
                 let _ = reply.send(in_flight::oldest_requests(&worker.clock));
             }

@@ -28,7 +28,6 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -127,11 +126,6 @@ impl SpoolLimits {
         let memory_bytes_max = self.memory_bytes_max.min(bytes_max.unwrap_or(u64::MAX));
         Self { memory_bytes_max, bytes_max, ..self }
     }
-}
-
-/// Returns the bytes in all pools and temporary files. On a tmpfs, the files are memory too.
-pub fn held_bytes() -> u64 {
-    memory_pool::RESERVED_BYTES.load(Relaxed) as u64 + temp_file::FILE_BYTES.load(Relaxed)
 }
 
 /// Reads a body to its end.

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use telemetry::memory_charge::MemoryCharge;
 use util::memory_pressure::{MemoryPressure, pool_bytes};
 
 /// The memory that a set of buffers may use together.
@@ -20,6 +21,7 @@ pub struct MemoryPool {
 pub struct PoolReservation {
     pool: &'static MemoryPool,
     bytes: usize,
+    charge: MemoryCharge,
 }
 
 /// A buffer that grows while its pool has room, and returns the room when its bytes are dropped.
@@ -40,8 +42,6 @@ pub fn publish_free_memory(bytes: u64) {
 }
 
 static FREE_MEMORY_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
-/// The total of all pools.
-pub(super) static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 impl MemoryPool {
     /// Creates a pool of `1 / limit_divisor` of the memory limit, for users that can do without it.
@@ -61,7 +61,7 @@ impl MemoryPool {
     }
 
     pub fn try_reserve(&'static self, bytes: usize) -> Option<PoolReservation> {
-        let mut reservation = PoolReservation { pool: self, bytes: 0 };
+        let mut reservation = PoolReservation::empty(self);
         reservation.grow(bytes).then_some(reservation)
     }
 
@@ -75,6 +75,10 @@ impl MemoryPool {
 }
 
 impl PoolReservation {
+    fn empty(pool: &'static MemoryPool) -> Self {
+        Self { pool, bytes: 0, charge: MemoryCharge::default() }
+    }
+
     /// Returns `false` if the pool has no room for `more`.
     fn grow(&mut self, more: usize) -> bool {
         let pool = self.pool;
@@ -82,7 +86,7 @@ impl PoolReservation {
         let has_room = more == 0
             || pool.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
         if has_room && more > 0 {
-            RESERVED_BYTES.fetch_add(more, Ordering::Relaxed);
+            self.charge.add(more);
             self.bytes += more;
         }
         has_room
@@ -92,7 +96,6 @@ impl PoolReservation {
 impl Drop for PoolReservation {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            RESERVED_BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
             self.pool.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         }
     }
@@ -100,7 +103,7 @@ impl Drop for PoolReservation {
 
 impl PooledBuffer {
     pub fn new(pool: &'static MemoryPool, bytes_max: usize) -> Self {
-        Self { bytes: Vec::new(), bytes_max, reservation: PoolReservation { pool, bytes: 0 } }
+        Self { bytes: Vec::new(), bytes_max, reservation: PoolReservation::empty(pool) }
     }
 
     /// Appends as much as fits, and returns that number of bytes. After a short count, the buffer

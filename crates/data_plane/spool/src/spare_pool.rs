@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use telemetry::memory_charge::MemoryCharge;
 use util::memory_pressure::{MemoryPressure, pool_bytes};
 
 use crate::memory_pool::free_memory;
@@ -21,6 +22,7 @@ pub struct SparePool {
 pub struct SpareReservation {
     pool: &'static SparePool,
     bytes: usize,
+    charge: MemoryCharge,
 }
 
 impl SparePool {
@@ -36,11 +38,18 @@ impl SparePool {
         let capacity = (self.capacity)();
         let add = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= capacity);
         self.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
-        Some(SpareReservation { pool: self, bytes })
+        Some(SpareReservation { pool: self, bytes, charge: MemoryCharge::default() })
     }
 }
 
 impl SpareReservation {
+    /// Counts it toward the current request, for a holder that fills it at once.
+    #[must_use]
+    pub fn charged(mut self) -> Self {
+        self.charge.add(self.bytes);
+        self
+    }
+
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -54,6 +63,7 @@ impl SpareReservation {
     pub fn shrink_by(&mut self, bytes: usize) {
         let released = bytes.min(self.bytes);
         self.bytes -= released;
+        self.charge.subtract(released);
         self.pool.used_bytes.fetch_sub(released, Ordering::Relaxed);
     }
 }

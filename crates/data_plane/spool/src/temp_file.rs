@@ -3,10 +3,11 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use telemetry::memory_charge::MemoryCharge;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
 use util::memory_pressure::MemoryPressure;
@@ -34,6 +35,7 @@ pub(super) struct SpoolFile {
     /// Whether it is on a tmpfs.
     pub(super) is_memory_backed: bool,
     length: AtomicU64,
+    charge: Mutex<MemoryCharge>,
     quota: &'static DiskQuota,
 }
 
@@ -43,10 +45,16 @@ pub(super) fn append(
     quota: &'static DiskQuota,
     chunk: Bytes,
 ) -> JoinHandle<Result<Arc<SpoolFile>, SpoolError>> {
+    // The blocking thread does not know the request.
+    let charge = Mutex::new(MemoryCharge::new(0));
     spawn_file_io(move || {
         let file = match file {
             Some(file) => file,
-            None => Arc::new(SpoolFile::create(quota).map_err(SpoolError::Disk)?),
+            None => {
+                let mut file = SpoolFile::create(quota).map_err(SpoolError::Disk)?;
+                file.charge = charge;
+                Arc::new(file)
+            }
         };
         let offset = file.reserve(chunk.len() as u64)?;
         file.file.write_all_at(&chunk, offset).map_err(SpoolError::Disk)?;
@@ -82,7 +90,13 @@ impl SpoolFile {
     fn new(file: File, quota: &'static DiskQuota) -> Self {
         FILE_COUNT.fetch_add(1, Ordering::Relaxed);
         let is_memory_backed = system::is_memory_backed(&file);
-        Self { file: Arc::new(file), is_memory_backed, length: AtomicU64::new(0), quota }
+        Self {
+            file: Arc::new(file),
+            is_memory_backed,
+            length: AtomicU64::new(0),
+            charge: Mutex::default(),
+            quota,
+        }
     }
 
     /// Reads the next chunk of the `remaining` bytes at `offset` on a blocking thread.
@@ -126,7 +140,9 @@ impl SpoolFile {
         if self.quota.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
             return Err(SpoolError::NoRoom);
         }
-        FILE_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        if self.is_memory_backed {
+            self.charge.lock().unwrap_or_else(PoisonError::into_inner).add(bytes as usize);
+        }
         Ok(self.length.fetch_add(bytes, Ordering::Relaxed))
     }
 }
@@ -134,7 +150,6 @@ impl SpoolFile {
 impl Drop for SpoolFile {
     fn drop(&mut self) {
         FILE_COUNT.fetch_sub(1, Ordering::Relaxed);
-        FILE_BYTES.fetch_sub(*self.length.get_mut(), Ordering::Relaxed);
         self.quota.used_bytes.fetch_sub(*self.length.get_mut(), Ordering::Relaxed);
     }
 }
@@ -144,8 +159,6 @@ pub(super) fn has_many_files() -> bool {
     FILE_COUNT.load(Ordering::Relaxed) >= system::open_file_limit() as u64 / 16
 }
 
-/// The totals of all quotas.
-pub(super) static FILE_BYTES: AtomicU64 = AtomicU64::new(0);
 static FILE_COUNT: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {

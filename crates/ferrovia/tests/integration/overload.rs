@@ -14,7 +14,7 @@ use testkit::wait::{eventually, eventually_within};
 
 use crate::binary::ferrovia;
 
-/// A proxy with a site whose upstream never responds, and a healthy one.
+/// A proxy with two sites whose upstream never responds, and a healthy one.
 struct Sites {
     proxy: RunningProxy,
     hung_connections: Receiver<TcpStream>,
@@ -31,10 +31,12 @@ impl Sites {
         let mut routes = json!({"http": {
             "routers": {
                 "r": {"rule": "Host(`quiet.test`)", "service": "quiet"},
+                "chat": {"rule": "Host(`chat.test`)", "service": "chat"},
                 "hung": {"rule": "Host(`hung.test`)", "service": "hung"},
             },
             "services": {
                 "quiet": {"loadBalancer": {"servers": servers(quiet.address())}},
+                "chat": {"loadBalancer": {"servers": hung_servers}},
                 "hung": {"loadBalancer": {"servers": hung_servers}},
             },
         }});
@@ -75,6 +77,34 @@ impl Sites {
         panic!("no request was refused");
     }
 
+    /// Opens requests that must all reach the upstream. Returns both ends of each.
+    fn hold(
+        &self,
+        host: &str,
+        count: usize,
+        padding_bytes: usize,
+    ) -> Vec<(RawClientConnection, TcpStream)> {
+        let request =
+            format!("GET / HTTP/1.1\r\nHost: {host}\r\nX: {}\r\n\r\n", "x".repeat(padding_bytes));
+        let open = |_| {
+            let mut client = self.proxy.connect();
+            client.send(request.as_bytes());
+            (client, self.hung_connections.recv_timeout(ALERT_WAIT).expect("a forwarded request"))
+        };
+        (0..count).map(open).collect()
+    }
+
+    fn limit_descriptors(&self, count: usize) {
+        let arguments = [format!("--pid={}", self.proxy.id()), format!("--nofile={count}:")];
+        assert!(Command::new("prlimit").args(arguments).status().expect("prlimit").success());
+    }
+
+    fn service_metric(&self, name: &str, service: &str) -> u64 {
+        self.metric(&format!(
+            r#"ferrovia_service_{name}{{protocol="http",service="{service}@file"}}"#
+        ))
+    }
+
     fn metric(&self, series: &str) -> u64 {
         let text = get(self.proxy.api(), "localhost", "/metrics").1;
         let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
@@ -104,10 +134,7 @@ fn hung_upstream_is_load_shed_before_file_descriptors_run_out() {
         return;
     }
     let sites = Sites::start(json!({}), Value::Null);
-    let pid = format!("--pid={}", sites.proxy.id());
-    assert!(
-        Command::new("prlimit").args([&pid, "--nofile=256:"]).status().expect("prlimit").success()
-    );
+    sites.limit_descriptors(256);
     let (response, held) = sites.hang_until_response(1);
     for part in [" 503 ", "retry-after: ", "connection: close", "short of file descriptors"] {
         assert!(response.contains(part), "{response}");
@@ -162,8 +189,106 @@ fn lowering_the_memory_limit_aborts_requests_without_logging_upstream_timeouts()
     sites.proxy.reload_with(json!({"core": {"memoryLimit": "32Mi"}}));
     let response = clients.last_mut().expect("a client").read_response().expect("a response");
     assert!(response.body.contains("short of memory"), "{}", response.body);
-    assert!(sites.metric(r#"ferrovia_shed_total{cause="aborted_for_memory"}"#) > 0);
+    assert!(sites.metric(ABORTED) > 0);
     assert!(!sites.proxy.log().contains("response_header_timeout"));
+}
+
+#[test]
+fn a_hung_site_is_refused_although_another_holds_more_descriptors() {
+    if testkit::require_program("prlimit").is_none() {
+        return;
+    }
+    let sites = Sites::start(json!({}), Value::Null);
+    sites.limit_descriptors(512);
+    let _chat = sites.hold("chat.test", 140, 1);
+    assert_eq!(sites.service_metric("open_fds", "chat"), 280);
+    let (response, _held) = sites.hang_until_response(1);
+    assert!(response.contains("short of file descriptors"), "{response}");
+    sites.assert_others_are_served();
+    let _another = sites.hold("chat.test", 1, 1);
+    eventually("the log shows the shares", || sites.proxy.log().contains("chat@file 28"));
+}
+
+#[test]
+fn the_site_with_most_bytes_is_aborted_although_another_has_more_requests() {
+    if !is_linux() {
+        return;
+    }
+    system::raise_open_file_limit();
+    let sites = Sites::start(json!({"core": {"memoryLimit": "1Gi"}}), Value::Null);
+    let _chat = sites.hold("chat.test", 300, 1);
+    let _large = sites.hold("hung.test", 150, 500_000);
+    assert!(sites.service_metric("memory_bytes", "hung") > 150 * 500_000);
+    assert!(sites.service_metric("memory_bytes", "chat") < 10 << 20);
+    sites.proxy.reload_with(json!({"core": {"memoryLimit": "64Mi"}}));
+    eventually_within("aborts free memory", ALERT_WAIT, || {
+        sites.metric("ferrovia_memory_used_bytes") < 62 << 20
+    });
+    assert!(sites.metric(ABORTED) > 0);
+    assert_eq!(sites.service_metric("requests_in_flight", "chat"), 300);
+}
+
+#[test]
+fn a_stalled_download_counts_toward_its_service_until_it_ends() {
+    let sites = Sites::start(json!({}), Value::Null);
+    let (client, mut upstream) = sites.hold("chat.test", 1, 1).remove(0);
+    let idle_bytes = sites.service_metric("memory_bytes", "chat");
+    upstream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").expect("a head");
+    std::thread::spawn(move || std::io::copy(&mut std::io::repeat(0), &mut upstream));
+    eventually("it counts more", || sites.service_metric("memory_bytes", "chat") > idle_bytes);
+    drop(client);
+    eventually("it counts nothing", || sites.service_metric("memory_bytes", "chat") == 0);
+    assert_eq!(sites.service_metric("open_fds", "chat"), 0);
+}
+
+#[test]
+fn disabled_load_shedding_admits_requests_beyond_the_limit() {
+    if !is_linux() {
+        return;
+    }
+    let core =
+        |is_disabled| json!({"core": {"memoryLimit": "32Mi", "disableLoadShedding": is_disabled}});
+    let sites = Sites::start(core(true), Value::Null);
+    let _held = sites.hold("hung.test", 100, 500_000);
+    eventually("memory is full", || sites.metric("ferrovia_memory_used_bytes") == 32 << 20);
+    let _more = sites.hold("hung.test", 10, 1);
+    assert_eq!(sites.metric(HUNG_IN_FLIGHT), 110);
+    sites.proxy.reload_with(core(false));
+    eventually("requests are aborted", || sites.metric(ABORTED) > 0);
+}
+
+#[test]
+fn a_reload_that_does_not_fit_waits_and_then_aborts_only_the_largest_site() {
+    if !is_linux() {
+        return;
+    }
+    system::raise_open_file_limit();
+    let settings = json!({"core": {"memoryLimit": "96Mi"}, "log": {"level": "INFO"}});
+    let sites = Sites::start(settings, Value::Null);
+    let _chat = sites.hold("chat.test", 20, 1);
+    let _held = sites.hang_until_response(60_000);
+    let mut routes = json!({});
+    for index in 0..12_000 {
+        let rule = format!("Host(`{index}.test`)");
+        routes["http"]["routers"][format!("new{index}")] =
+            json!({"rule": rule, "service": "quiet"});
+    }
+    sites.proxy.replace_file("more.yml", &routes.to_string());
+    eventually("the reload waits", || sites.proxy.log().contains("a reload waits for memory"));
+    sites.assert_others_are_served();
+    eventually_within("it applies", ALERT_WAIT, || sites.proxy.get("7.test", "/").0 == "200");
+    assert!(sites.proxy.log().contains("a reload does not fit into memory"));
+    assert!(sites.metric(ABORTED) > 0);
+    assert_eq!(sites.service_metric("requests_in_flight", "chat"), 20);
+}
+
+#[test]
+fn the_process_uses_no_transparent_huge_pages() {
+    if testkit::require_condition("Linux", system::HAS_SUBREAPER) {
+        let sites = Sites::start(json!({}), Value::Null);
+        let status = std::fs::read_to_string(format!("/proc/{}/status", sites.proxy.id()));
+        assert!(status.expect("a status").contains("THP_enabled:\t0"));
+    }
 }
 
 #[test]
@@ -195,6 +320,7 @@ fn port_exhaustion_skips_health_checks_and_returns_502() {
 
 const HUNG_IN_FLIGHT: &str =
     r#"ferrovia_service_requests_in_flight{protocol="http",service="hung@file"}"#;
+const ABORTED: &str = r#"ferrovia_shed_total{cause="aborted_for_memory"}"#;
 const CLIENTS_MAX: usize = 3000;
 const FORWARD_WAIT: std::time::Duration = std::time::Duration::from_millis(100);
 const ALERT_WAIT: std::time::Duration = std::time::Duration::from_secs(60);

@@ -12,13 +12,14 @@
 //! - Log rotation: `log_file/mod.rs` locks and rotates, `log_file/backups.rs` names,
 //!   `log_file/cleanup.rs` deletes and compresses
 //! - The sample of requests behind the status of sites: `visits/`
-//! - Work in flight and shed work: `saturation.rs`
+//! - Work in flight and shed work: `saturation.rs`; its buffers: `memory_charge.rs`
 //! - Traffic history: `traffic/archive.rs`; `crates/clustering/node/src/traffic_store.rs` stores
 //!   it, and `crates/admin/api/dashboard/traffic-charts.js` draws it
 
 pub mod access_log;
 pub mod browser_check;
 pub mod log_file;
+pub mod memory_charge;
 pub mod metrics;
 mod observer;
 mod observer_interest;

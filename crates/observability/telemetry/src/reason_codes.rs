@@ -34,9 +34,9 @@ pub enum ReasonCode {
     NoHealthyServer,
     /// All servers were at `maxConnections` for longer than `queueTimeout` (503).
     ServersBusy,
-    /// Memory is short, and the service holds the most (503).
+    /// Memory is short, and the service is the cause (503).
     MemoryShort,
-    /// File descriptors are short, and the service holds the most (503).
+    /// File descriptors are short, and the service is the cause (503).
     DescriptorsShort,
     /// The server was marked down, and its service closes connections then (502).
     ServerMarkedDown,

@@ -64,10 +64,19 @@ pub enum ServiceProtocol {
 pub struct ServiceLoad {
     pub protocol: ServiceProtocol,
     pub name: Arc<str>,
-    /// Requests or TCP connections.
-    pub in_flight: AtomicUsize,
-    /// Those of them with a large body, which hold more buffers.
-    pub transfers: AtomicUsize,
+    /// Requests or TCP connections in the low half, and their descriptors in the high one. So a
+    /// request needs only one atomic operation at each end.
+    counts: AtomicU64,
+    /// What they hold in buffers, beyond [`WORK_BYTES`] each.
+    pub buffer_bytes: AtomicU64,
+    /// The size of the socket buffers that they may have filled.
+    pub socket_capacity: AtomicU64,
+    /// Their share of the socket buffers that the kernel charges to the memory limit.
+    pub socket_bytes: AtomicU64,
+    /// The service is refused at this many requests in flight.
+    pub request_ceiling: AtomicUsize,
+    /// Its descriptors when those began to run short.
+    pub descriptors_before: AtomicU64,
     /// When work was last refused or aborted, in Unix seconds; 0 for never.
     pub shed_at: AtomicU64,
     /// Whether any of its routers has had metrics enabled.
@@ -82,8 +91,12 @@ impl ServiceLoad {
             Arc::new(Self {
                 protocol,
                 name: Arc::clone(name),
-                in_flight: AtomicUsize::new(0),
-                transfers: AtomicUsize::new(0),
+                counts: AtomicU64::new(0),
+                buffer_bytes: AtomicU64::new(0),
+                socket_capacity: AtomicU64::new(0),
+                socket_bytes: AtomicU64::new(0),
+                request_ceiling: AtomicUsize::new(usize::MAX),
+                descriptors_before: AtomicU64::new(0),
                 shed_at: AtomicU64::new(0),
                 has_metrics: AtomicBool::new(false),
             })
@@ -92,12 +105,37 @@ impl ServiceLoad {
         Arc::clone(load)
     }
 
+    #[inline]
+    pub fn add(&self, requests: u8, descriptors: u8) {
+        self.counts.fetch_add(pack(requests, descriptors), Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub fn subtract(&self, requests: u8, descriptors: u8) {
+        self.counts.fetch_sub(pack(requests, descriptors), Ordering::Relaxed);
+    }
+
+    /// Counts its requests or TCP connections.
+    #[inline]
+    pub fn in_flight(&self) -> usize {
+        self.counts.load(Ordering::Relaxed) as u32 as usize
+    }
+
+    pub fn descriptors(&self) -> u64 {
+        self.counts.load(Ordering::Relaxed) >> 32
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.in_flight() as u64 * WORK_BYTES
+            + self.buffer_bytes.load(Ordering::Relaxed)
+            + self.socket_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns the name of the largest among the services that were shed last.
     pub fn last_shed() -> Arc<str> {
         let mut latest = None;
         Self::for_each(|load| {
-            let in_flight = load.in_flight.load(Ordering::Relaxed);
-            let rank = (load.shed_at.load(Ordering::Relaxed), in_flight);
+            let rank = (load.shed_at.load(Ordering::Relaxed), load.memory_bytes());
             latest = latest.take().max(Some((rank, Arc::clone(&load.name))));
         });
         latest.map(|(_, name)| name).unwrap_or_default()
@@ -114,6 +152,14 @@ impl ServiceLoad {
         });
     }
 }
+
+#[inline]
+fn pack(requests: u8, descriptors: u8) -> u64 {
+    u64::from(descriptors) << 32 | u64::from(requests)
+}
+
+/// What an idle request or TCP connection holds: its task, its heads and the kernel's sockets.
+pub const WORK_BYTES: u64 = 20 << 10;
 
 /// A request that has not finished.
 #[derive(Clone, Debug)]

@@ -44,7 +44,7 @@ pub(super) fn append_families(
     if selection.includes_services {
         families.push(servers_up(state));
         families.extend(queue_lengths(state));
-        families.extend(saturation::in_flight_family());
+        families.extend(saturation::service_families());
     }
     if selection.includes_servers {
         families.push(server_connections(state));

@@ -1,6 +1,7 @@
 //! The Linux implementation.
 
 pub(crate) mod files;
+pub(crate) mod memory;
 pub(crate) mod packets;
 pub(crate) mod processes;
 pub(crate) mod streams;

@@ -47,6 +47,13 @@ pub fn set_unsent_limit(socket: &Socket, bytes: u32) -> io::Result<()> {
     socket.set_tcp_notsent_lowat(bytes)
 }
 
+pub(super) fn is_before_linux_5() -> bool {
+    static IS_OLD_KERNEL: LazyLock<bool> = LazyLock::new(|| {
+        matches!(rustix::system::uname().release().to_bytes(), [b'0'..=b'4', b'.', ..])
+    });
+    *IS_OLD_KERNEL
+}
+
 /// Sets how many bytes make a TCP socket readable.
 ///
 /// # Errors
@@ -55,10 +62,7 @@ pub fn set_receive_low_watermark(socket: &impl AsFd, bytes: usize) -> io::Result
     use nix::{libc, setsockopt_impl, sockopt_impl};
 
     sockopt_impl!(ReceiveLowWatermark, SetOnly, libc::SOL_SOCKET, libc::SO_RCVLOWAT, usize);
-    static IS_OLD_KERNEL: LazyLock<bool> = LazyLock::new(|| {
-        matches!(rustix::system::uname().release().to_bytes(), [b'0'..=b'4', b'.', ..])
-    });
-    if *IS_OLD_KERNEL {
+    if is_before_linux_5() {
         return Err(io::ErrorKind::Unsupported.into());
     }
     Ok(nix::sys::socket::setsockopt(socket, ReceiveLowWatermark, &bytes)?)

@@ -30,6 +30,21 @@ pub fn decode_text(
     format: FileFormat,
     previous: Option<&DecodedConfig>,
 ) -> Result<DecodedConfig, Diagnostic> {
+    decode_text_with(text, file, format, previous, |_| ())
+}
+
+/// Like [`decode_text`]. If the whole text must be parsed, it first calls `prepare`, and keeps the
+/// result meanwhile.
+///
+/// # Errors
+/// As for [`decode_text`].
+pub fn decode_text_with<T>(
+    text: Arc<str>,
+    file: &str,
+    format: FileFormat,
+    previous: Option<&DecodedConfig>,
+    prepare: impl FnOnce(&str) -> T,
+) -> Result<DecodedConfig, Diagnostic> {
     let text = match strip_bom(&text) {
         unmarked if unmarked.len() < text.len() => Arc::from(unmarked),
         _ => text,
@@ -40,6 +55,7 @@ pub fn decode_text(
     {
         return Ok(decoded);
     }
+    let _prepared = prepare(&text);
     let file: Arc<str> = file.into();
     let parsed = parse_document(&text, Arc::clone(&file), format)?;
     let root = parsed.root;

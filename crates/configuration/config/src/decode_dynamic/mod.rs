@@ -16,7 +16,7 @@ mod written_access;
 
 use std::sync::Arc;
 
-pub use self::incremental::decode_text;
+pub use self::incremental::{decode_text, decode_text_with};
 pub use self::written_access::WrittenAccess;
 
 use self::section_decoder::with_named;

@@ -342,6 +342,10 @@ section! {
         /// the machine applies too. Default: none. Example: `512Mi`. Not in Traefik.
         #[serde(skip_serializing_if = "String::is_empty")]
         pub memory_limit: String,
+        /// Turns load shedding off: a shortage of memory or file descriptors refuses and aborts no
+        /// request. The kernel may then kill the process. Default: false. Not in Traefik.
+        #[serde(skip_serializing_if = "crate::dynamic::is_false")]
+        pub disable_load_shedding: bool,
         /// Availability zone of this node. Load balancers prefer the servers with the same `zone`.
         /// Default: none. Example: `eu-west-1a`. Not in Traefik.
         #[serde(skip_serializing_if = "String::is_empty")]

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use config::decode_dynamic::{DecodedConfig, decode_text};
+use config::decode_dynamic::{DecodedConfig, decode_text_with};
 use config::dynamic::Configuration;
 use config::parse::{self, FileFormat};
 use config::{Cause, Diagnostic, SourceLocation};
 use provider_api::catch_panic;
+use provider_api::reload_gate::{await_room_to_parse, reserve_room_to_parse};
 use storage::file_watch::FileFingerprint;
 
 use super::RefreshMode;
@@ -176,8 +177,11 @@ impl ConfigFile {
         };
         match self.last_good.as_deref() {
             // Usually so after a restart, which then decodes each file only once.
-            Some(good) if good.text() == Some(&text) && *good.file() == name => Ok(good.clone()),
-            before => decode_text(text, &name, format, before),
+            Some(good) if good.text() == Some(&text) && *good.file() == name => {
+                reserve_room_to_parse(&text);
+                Ok(good.clone())
+            }
+            before => decode_text_with(text, &name, format, before, await_room_to_parse),
         }
     }
 

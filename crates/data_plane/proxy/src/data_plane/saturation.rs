@@ -1,6 +1,7 @@
 //! The memory limit, and the measures of saturation for metrics and the API.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,11 @@ impl DataPlane {
     /// If the monitor's thread cannot be created.
     pub fn limit_memory(&self, configured_bytes: Option<u64>) -> io::Result<()> {
         monitor::configure(&self.workers, configured_bytes)
+    }
+
+    /// Turns load shedding off or on. Memory is measured either way.
+    pub fn disable_load_shedding(&self, is_disabled: bool) {
+        self.workers.overload.is_disabled.store(is_disabled, Ordering::Relaxed);
     }
 
     /// Returns `None` if this system does not report memory use.

@@ -297,6 +297,7 @@ impl Session {
                         true => HeaderList::new(),
                         false => self.worker.header_pool.take(),
                     };
+                    client.timer.head_bytes.set(socket.read_buffer.len() as u32);
                     match reader.read_request(&mut socket.read_buffer, headers) {
                         Ok(Some(head)) => return Poll::Ready(HeadOutcome::Request(Box::new(head))),
                         Ok(None) => {}

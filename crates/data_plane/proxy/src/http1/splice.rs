@@ -9,6 +9,7 @@ use exchange::{Body, BodyError, BodyFrame};
 use static_files::FileBody;
 use util::memory_pressure::MemoryPressure;
 
+use crate::current_work::watch_write;
 use crate::http1::connection_state::ClientConnection;
 use crate::net::{BULK_CHUNK_MIN, Pipe, PipePool, SPLICE_LENGTH_MIN};
 use crate::upstream::ResponseBody;
@@ -170,7 +171,7 @@ fn poll_sendfile(
         Poll::Ready(next) => next?,
         Poll::Pending => return Some(Poll::Pending),
     };
-    match socket.stream.poll_send_file(context, next.file, next.offset, next.length) {
+    match watch_write(socket.stream.poll_send_file(context, next.file, next.offset, next.length)) {
         Poll::Ready(Ok(sent)) if sent > 0 => {
             body.advance(sent);
             Some(Poll::Ready(Some(Ok(BodyChunk::Moved(sent)))))

@@ -17,6 +17,7 @@ use http::header::SEC_WEBSOCKET_ACCEPT;
 use http::{Method, StatusCode};
 
 use crate::coarse_clock::DeadlineTimer;
+use crate::current_work::watch_write;
 use crate::http::bandwidth::BandwidthLimits;
 use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::{ClientSide, ClientStream};
@@ -89,7 +90,7 @@ impl<C: StreamProtocol> ClientStream for Stream<C> {
     }
 
     fn poll_writable(&self, context: &mut Context<'_>) -> Poll<()> {
-        self.session.poll_writable(self.id, context)
+        watch_write(self.session.poll_writable(self.id, context))
     }
 
     fn is_awaiting_continue(&self) -> bool {
@@ -197,7 +198,7 @@ impl<C: StreamProtocol> Stream<C> {
 
     /// Polls for send capacity: the number of bytes, at least one, that may be sent at once.
     pub(crate) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<usize, StreamError>> {
-        self.session.poll_capacity(self.id, context)
+        watch_write(self.session.poll_capacity(self.id, context))
     }
 
     /// Sends data that fits within the available capacity.
@@ -285,7 +286,8 @@ pub(crate) async fn serve<C: StreamProtocol>(
     timer: Rc<DeadlineTimer>,
     head: StreamHead,
 ) -> StreamOutcome {
-    let StreamHead { request: head, is_tunnel, .. } = head;
+    let StreamHead { request: head, is_tunnel, size_bytes } = head;
+    timer.head_bytes.set(size_bytes as u32);
     let stream = Rc::new(Stream::new(session, id, timer, head.expects_continue));
     // Do not forward a request whose stream was already reset.
     let is_disconnected = poll_fn(|context| {

@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes, BytesMut};
 use smallvec::SmallVec;
 
+use crate::current_work::watch_write;
 use crate::net::chunk_sizer::ChunkSizer;
 use crate::net::read_batching::ReadBatching;
 use crate::net::spare_buffers::{READ_BUFFER_BYTES, READ_SPARES, SpareBuffers, WRITE_SPARES};
-use crate::net::{CHUNK_BULK, CHUNK_DEFAULT, Socket, UNSENT_MAX};
+use crate::net::{CHUNK_BULK, CHUNK_DEFAULT, Socket, UNSENT_MAX, socket_bounds};
 
 /// Read buffer size for a request head. The headers keep the buffer alive while the request is in
 /// flight, which can be long for slow clients; 8 KiB was a third of the cost of each. Most heads
@@ -126,8 +127,9 @@ impl BufferedSocket {
         let Poll::Ready(result) = self.stream.poll_read(context, &mut self.read_buffer) else {
             return self.wait_for_input(releases_buffer);
         };
-        if !matches!(result, Ok(count) if count > 0) {
-            self.is_read_closed = true;
+        match result {
+            Ok(count @ 1..) => socket_bounds::record_read(|| self.stream.tcp(), count),
+            _ => self.is_read_closed = true,
         }
         if read_size > CHUNK_DEFAULT && self.read_buffer.len() < read_size / 4 {
             // A slow sender's few bytes must not keep a bulk buffer alive.
@@ -282,7 +284,7 @@ impl BufferedSocket {
     /// Resolves when the socket is believed to be writable.
     pub(crate) fn poll_writable(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.is_kernel_overfilled {
-            ready!(self.stream.poll_writable(context))?;
+            ready!(watch_write(self.stream.poll_writable(context)))?;
             self.is_kernel_overfilled = false;
         }
         Poll::Ready(Ok(()))
@@ -373,7 +375,7 @@ impl BufferedSocket {
         if self.is_drained() {
             return Poll::Ready(Ok(()));
         }
-        let drained = self.poll_write_queued(context);
+        let drained = watch_write(self.poll_write_queued(context));
         if drained.is_pending() {
             self.chunk_sizer.record_blocked(Instant::now);
             self.stream.allow_bulk_writes(false);

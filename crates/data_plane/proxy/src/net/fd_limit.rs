@@ -12,7 +12,9 @@ use system::is_resource_exhaustion;
 pub(crate) enum DescriptorUse {
     Normal,
     CloseIdle,
-    RefuseRequests,
+    /// Of the services that cause the shortage, the largest are refused first.
+    RefuseLargest,
+    RefuseSmaller,
     /// The rest is for upstream connections, cluster links, ping and metrics.
     PauseAccepting,
     Exhausted,
@@ -27,13 +29,37 @@ impl DescriptorUse {
         }
     }
 
+    /// Unlike [`Self::measure`], this looks past the low numbers that closed connections have freed.
+    pub(crate) fn is_reached(self) -> bool {
+        let mut gaps = Vec::new();
+        while gaps.len() < GAPS_MAX {
+            match io::stderr().as_fd().try_clone_to_owned() {
+                Ok(next)
+                    if Self::from_count(
+                        (next.as_raw_fd() as u64).saturating_sub(gaps.len() as u64),
+                    ) >= self =>
+                {
+                    return true;
+                }
+                Ok(next) => gaps.push(next),
+                Err(error) => return is_resource_exhaustion(&error),
+            }
+        }
+        false
+    }
+
     /// Relies on the kernel assigning the lowest free number.
     pub(crate) fn from_newest(newest: &impl AsRawFd) -> Self {
-        match 16 * newest.as_raw_fd() as u64 / system::open_file_limit().max(1) as u64 {
-            ..12 => Self::Normal,
-            12 => Self::CloseIdle.publish(),
-            13 => Self::RefuseRequests.publish(),
-            14.. => Self::PauseAccepting.publish(),
+        Self::from_count(newest.as_raw_fd() as u64)
+    }
+
+    pub(crate) fn from_count(count: u64) -> Self {
+        match 64 * count / system::open_file_limit().max(1) as u64 {
+            ..48 => Self::Normal,
+            48..52 => Self::CloseIdle.publish(),
+            52..55 => Self::RefuseLargest.publish(),
+            55 => Self::RefuseSmaller.publish(),
+            56.. => Self::PauseAccepting.publish(),
         }
     }
 
@@ -51,7 +77,10 @@ pub(crate) fn were_descriptors_short() -> bool {
 
 /// Returns `true` if descriptors are short now, and otherwise forgets an earlier shortage.
 pub(crate) fn recheck_descriptors() -> bool {
-    let is_short = DescriptorUse::measure() > DescriptorUse::Normal;
+    let is_short = match were_descriptors_short() {
+        true => DescriptorUse::CloseIdle.is_reached(),
+        false => DescriptorUse::measure() > DescriptorUse::Normal,
+    };
     WERE_SHORT.store(is_short, Relaxed);
     is_short
 }
@@ -62,3 +91,5 @@ pub(crate) fn is_reserved_descriptor(newest: &impl AsRawFd) -> bool {
 }
 
 static WERE_SHORT: AtomicBool = AtomicBool::new(false);
+
+const GAPS_MAX: usize = 12;

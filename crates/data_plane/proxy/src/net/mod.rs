@@ -12,6 +12,7 @@ mod pipe_pool;
 mod prefixed_stream;
 mod read_batching;
 mod read_throttle;
+pub(crate) mod socket_bounds;
 mod spare_buffers;
 
 use std::future::poll_fn;
@@ -53,7 +54,7 @@ const UNSENT_MAX: u32 = 104 * 1024;
 /// How long an upstream connection waits for a file descriptor; `FD_RETRY_DELAY` is the retry
 /// interval.
 const FD_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
-const FD_RETRY_DELAY: Duration = Duration::from_millis(20);
+pub(crate) const FD_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Retry interval for a Unix socket whose backlog is full.
 const BACKLOG_RETRY_DELAY: Duration = Duration::from_millis(2);
 /// Happy Eyeballs delay before the next address is tried in parallel.
@@ -102,14 +103,14 @@ pub(crate) fn configure_accepted(stream: &TcpStream) -> io::Result<()> {
 /// UDP receive buffer size.
 const UDP_RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
-/// Limits the unsent bytes in the kernel for a listener and its accepted sockets. The default is
+/// Limits the unsent bytes in the kernel for a socket and those that it accepts. The default is
 /// several MiB per client, so 700 clients that do not read would exhaust TCP memory (`tcp_mem`) and
 /// stall all connections.
-fn limit_unsent_bytes(listener: &socket2::Socket) {
+fn limit_unsent_bytes(socket: &socket2::Socket) {
     // This costs reading clients nothing: over loopback, 64 MiB downloads took 0.6 to 1.15 times
     // the CPU time without a limit in cleartext, and 0.75 to 0.95 times with TLS.
-    if let Err(error) = system::set_unsent_limit(listener, UNSENT_MAX) {
-        tracing::debug!(%error, "failed to limit unsent bytes on the listener");
+    if let Err(error) = system::set_unsent_limit(socket, UNSENT_MAX) {
+        tracing::debug!(%error, "failed to limit unsent bytes");
     }
 }
 
@@ -161,6 +162,10 @@ async fn connect_to(address: SocketAddr, mode: ConnectMode) -> io::Result<TcpStr
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // Streams open upstream connections without an accept, which would notice the shortage.
     DescriptorUse::from_newest(&socket);
+    if socket_bounds::are_charged() {
+        // An upload would otherwise leave several MiB with an upstream that reads slowly.
+        limit_unsent_bytes(&socket2::SockRef::from(&socket));
+    }
     if mode == ConnectMode::Bytes {
         system::defer_handshake_ack(&socket2::SockRef::from(&socket))?;
     }

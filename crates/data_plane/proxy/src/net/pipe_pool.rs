@@ -12,7 +12,8 @@ use tokio::io::Interest;
 use util::memory_pressure::MemoryPressure;
 
 use super::maybe_tls_socket::consume_coop_budget;
-use super::{Socket, is_reserved_descriptor};
+use super::{Socket, is_reserved_descriptor, socket_bounds};
+use crate::current_work::watch_write;
 
 /// Maximum pipes per worker. Peers that do not read can hold all of them; other connections then
 /// fall back to regular reads and writes.
@@ -98,6 +99,7 @@ impl Pipe {
                 .try_io(Interest::READABLE, || system::splice_bytes(source, &ends.writer, limit));
             if let Some(moved) = none_if_retryable(moved) {
                 self.buffered_bytes = *moved.as_ref().unwrap_or(&0);
+                socket_bounds::record_read(|| source, self.buffered_bytes);
                 consume_coop_budget(context, self.buffered_bytes);
                 return Poll::Ready(moved);
             }
@@ -114,7 +116,7 @@ impl Pipe {
             let (Socket::Plain(sink), Some(ends)) = (sink, &self.ends) else {
                 return Poll::Ready(Err(io::ErrorKind::Unsupported.into()));
             };
-            ready!(sink.poll_write_ready(context))?;
+            ready!(watch_write(sink.poll_write_ready(context)))?;
             let moved = sink.try_io(Interest::WRITABLE, || {
                 system::splice_bytes(&ends.reader, sink, self.buffered_bytes)
             });

@@ -1,4 +1,4 @@
-//! Searches the work of a worker: the oldest for the Requests page, the newest to abort it.
+//! Searches the work of a worker: the oldest for the Requests page, the largest to abort it.
 
 use std::cmp::Reverse;
 use std::rc::Rc;
@@ -19,7 +19,8 @@ pub(crate) fn oldest_requests(clock: &CoarseClock) -> Vec<InFlightRequest> {
     let mut groups: HashMap<_, Group> = HashMap::default();
     clock.for_each_work(|timer, work| {
         if work.is_listed() && work.started_at + LISTED_AGE_MIN <= now {
-            let group = groups.entry((Arc::as_ptr(&work.load), work.status.is_some())).or_default();
+            let group =
+                groups.entry((Arc::as_ptr(&work.load), work.status.get().is_some())).or_default();
             let index = group.partition_point(|(started_at, _)| *started_at <= work.started_at);
             group.insert(index, (work.started_at, Rc::clone(timer)));
             group.truncate(LISTED_PER_GROUP);
@@ -29,26 +30,30 @@ pub(crate) fn oldest_requests(clock: &CoarseClock) -> Vec<InFlightRequest> {
     timers.filter_map(|(_, timer)| timer.work.borrow().as_ref()?.describe(now)).collect()
 }
 
-/// Aborts a share of each service's work. The newest has the least progress to lose.
-pub(crate) fn abort_newest(clock: &CoarseClock, shares: &[(Arc<ServiceLoad>, f64)]) {
-    let mut groups: HashMap<_, Group> =
+/// Aborts work until a share of each service's bytes is freed. Of similar sizes, the newest has the
+/// least progress to lose.
+pub(crate) fn abort_largest(clock: &CoarseClock, shares: &[(Arc<ServiceLoad>, f64)]) {
+    let mut groups: HashMap<_, Vec<_>> =
         shares.iter().map(|(load, _)| (Arc::as_ptr(load), Vec::new())).collect();
     clock.for_each_work(|timer, work| {
         if let Some(group) = groups.get_mut(&Arc::as_ptr(&work.load)) {
-            group.push((work.started_at, Rc::clone(timer)));
+            group.push((work.memory_bytes(), Rc::clone(work), Rc::clone(timer)));
         }
     });
     for (load, share) in shares {
         let mut group = groups.remove(&Arc::as_ptr(load)).unwrap_or_default();
-        group.sort_unstable_by_key(|(started_at, _)| Reverse(*started_at));
-        group.truncate((group.len() as f64 * share).ceil() as usize);
-        for (_, timer) in group {
-            let Some(work) = &mut *timer.work.borrow_mut() else { continue };
-            if !std::mem::replace(&mut work.is_aborted, true) {
+        group.sort_unstable_by_key(|(bytes, work, _)| Reverse((bytes.ilog2(), work.started_at)));
+        let mut missing_bytes = share * group.iter().map(|(bytes, ..)| *bytes as f64).sum::<f64>();
+        for (bytes, work, timer) in group {
+            if missing_bytes <= 0.0 {
+                break;
+            }
+            missing_bytes -= bytes as f64;
+            if !work.is_aborted.replace(true) {
                 record_shed(load, ShedCause::AbortedForMemory);
             }
             // An expiry while the request waits would count as a timeout of its upstream.
-            match work.status.is_some() || load.protocol != ServiceProtocol::Http {
+            match work.status.get().is_some() || load.protocol != ServiceProtocol::Http {
                 true => timer.abort(),
                 false => timer.interrupt(),
             }

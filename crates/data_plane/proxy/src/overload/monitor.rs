@@ -8,14 +8,17 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use system::MemoryMeter;
-use telemetry::saturation::{ServiceLoad, ShedCause};
+use telemetry::memory_charge::MemoryAccount;
+use telemetry::saturation::ServiceLoad;
 use util::memory_pressure::{self, MemoryPressure};
+use util::reload_room;
 
-use super::census::{Census, memory_weight};
-use super::policy::{Decision, MemoryPolicy, Sample};
+use super::policy::{Decision, MemoryPolicy, Sample, ServiceSample};
+use super::report;
 use super::state::MemoryStatus;
 use crate::coarse_clock::TICK;
-use crate::net::ReadThrottle;
+use crate::current_work;
+use crate::net::{ReadThrottle, socket_bounds};
 use crate::worker_pool::{WorkerCommand, WorkerPool};
 
 /// Applies `core.memoryLimit`. The first call measures, and starts the thread.
@@ -25,6 +28,7 @@ pub(crate) fn configure(workers: &Arc<WorkerPool>, limit: Option<u64>) -> io::Re
         thread.unpark();
         return Ok(());
     }
+    MemoryAccount::set_lookup(current_work::account);
     let mut monitor = Monitor::default();
     monitor.measure(workers);
     if monitor.meter.is_none() && limit.is_some() {
@@ -61,7 +65,7 @@ impl Monitor {
             if state.has_activity.swap(false, SeqCst)
                 || distance.abs_diff(steady_bytes) > 1 << 20
                 || MemoryPressure::CloseIdle.is_reached()
-                || decision.is_some_and(|decision| decision.weight_ceiling.is_some())
+                || state.has_request_ceilings.load(Relaxed)
             {
                 active_at = Instant::now();
                 steady_bytes = distance;
@@ -86,49 +90,60 @@ impl Monitor {
     fn measure(&mut self, workers: &WorkerPool) -> Option<Decision> {
         let state = &workers.overload;
         self.reopen_meter(state.configured_limit.load(Relaxed));
-        let census = Census::take();
+        let mut loads = Vec::new();
+        ServiceLoad::for_each(|load| {
+            if load.memory_bytes() > 0 || load.request_ceiling.load(Relaxed) != usize::MAX {
+                loads.push(Arc::clone(load));
+            }
+        });
         let connections = workers.connection_count();
-        let kernel_bytes_max = (connections + census.in_flight) as u64 * SOCKET_KERNEL_BYTES
-            + census.transfers as u64 * PIPE_KERNEL_BYTES
-            + PROCESS_KERNEL_BYTES;
-        let reading = self.meter.as_ref().and_then(|meter| meter.read(kernel_bytes_max));
+        let socket_count = connections + loads.iter().map(|load| load.in_flight()).sum::<usize>();
+        let reading = self.meter.as_ref().and_then(|meter| meter.read(socket_count));
         let limit_bytes = reading.map_or(self.configured_limit, |reading| reading.limit_bytes);
         memory_pressure::publish_limit(limit_bytes);
         let reading = reading?;
         let free_bytes = reading.free_bytes;
         spool::publish_free_memory(free_bytes);
-        let sample = Sample {
-            limit_bytes,
-            free_bytes,
-            process_bytes: reading.process_bytes,
+        let socket_bytes = divide_socket_bytes(&loads, reading.socket_bytes.unwrap_or(0));
+        let services = loads.iter().map(|load| ServiceSample {
+            id: id_of(load),
+            in_flight: load.in_flight(),
+            bytes: load.memory_bytes(),
+        });
+        let mut decision = self.policy.decide(Sample {
+            memory: reading,
             connections,
-            spooled_bytes: spool::held_bytes(),
-            is_reconfigured: state.is_reconfigured.swap(false, Relaxed),
-            census,
+            services: &services.filter(|service| service.bytes > 0).collect::<Vec<_>>(),
+            socket_bytes,
+            reload: reload_room::take_demand(),
             now: Instant::now(),
-        };
-        let decision = self.policy.decide(sample);
+        });
+        if state.is_disabled.load(Relaxed) {
+            decision = decision.without_shedding();
+        }
+        socket_bounds::publish(reading.socket_bytes.is_some(), decision.bounds_sockets);
         state.status.store(Some(Arc::new(MemoryStatus {
             limit_bytes,
             used_bytes: limit_bytes - free_bytes,
-            resting_bytes: decision.resting_bytes.min(reading.process_bytes),
+            resting_bytes: decision.resting_bytes,
             spare_bytes: decision.bytes_until_abort.min(free_bytes.saturating_sub(limit_bytes / 8)),
             pressure: decision.pressure,
         })));
-        self.apply(&decision, workers);
+        self.apply(&decision, &loads, workers);
         Some(decision)
     }
 
     /// An operator can resize the cgroup, or move the process to another.
     fn reopen_meter(&mut self, configured_limit: u64) {
-        if is_due(&mut self.opened_at, REOPEN_INTERVAL) || configured_limit != self.configured_limit
+        if is_due(&mut self.opened_at, ACTIVE_INTERVAL_MAX)
+            || configured_limit != self.configured_limit
         {
             self.configured_limit = configured_limit;
             self.meter = MemoryMeter::open(Some(configured_limit)).ok().or(self.meter.take());
         }
     }
 
-    fn apply(&mut self, decision: &Decision, workers: &WorkerPool) {
+    fn apply(&mut self, decision: &Decision, loads: &[Arc<ServiceLoad>], workers: &WorkerPool) {
         let state = &workers.overload;
         let has_risen = !decision.pressure.is_reached();
         decision.pressure.publish();
@@ -137,39 +152,48 @@ impl Monitor {
             workers.broadcast(|_| WorkerCommand::Tick);
         }
         ReadThrottle::set_active(decision.connection_ceiling.is_some());
-        state.weight_ceiling.store(decision.weight_ceiling.unwrap_or(usize::MAX), Relaxed);
+        reload_room::publish_room(decision.reload_room);
         state.connection_ceiling.store(decision.connection_ceiling.unwrap_or(usize::MAX), Relaxed);
         if decision.pressure >= MemoryPressure::CloseIdle && is_due(&mut self.evicted_at, TICK) {
             workers.broadcast(|_| WorkerCommand::EvictIdle);
         }
-        let Some(kept_weight) = decision.abort_above else { return };
-        let mut excesses = Vec::new();
-        ServiceLoad::for_each(|load| {
-            let weight = memory_weight(load);
-            if weight > kept_weight {
-                excesses.push((Arc::clone(load), 1.0 - kept_weight as f64 / weight as f64));
-            }
-        });
-        workers.broadcast(|_| WorkerCommand::AbortNewest(excesses.clone()));
+        let mut aborts = Vec::new();
+        for load in loads {
+            let ceiling = decision.request_ceilings.get(&id_of(load));
+            load.request_ceiling.store(ceiling.copied().unwrap_or(usize::MAX), Relaxed);
+            let share = decision.abort_shares.get(&id_of(load));
+            aborts.extend(share.map(|share| (Arc::clone(load), *share)));
+        }
+        state.has_request_ceilings.store(!decision.request_ceilings.is_empty(), Relaxed);
+        if !aborts.is_empty() {
+            workers.broadcast(|_| WorkerCommand::AbortLargest(aborts.clone()));
+        }
     }
 
     fn log_shedding(&mut self) {
-        let refused_for_memory = ShedCause::RefusedForMemory.total();
-        let aborted_for_memory = ShedCause::AbortedForMemory.total();
-        let refused_for_descriptors = ShedCause::RefusedForDescriptors.total();
-        let count = refused_for_memory + aborted_for_memory + refused_for_descriptors;
-        if count == self.reported_count || !is_due(&mut self.warned_at, WARNING_INTERVAL) {
-            return;
+        let count = report::shed_count();
+        if count > self.reported_count && is_due(&mut self.warned_at, WARNING_INTERVAL) {
+            self.reported_count = count;
+            report::log_shedding();
         }
-        self.reported_count = count;
-        tracing::warn!(
-            service = &*ServiceLoad::last_shed(),
-            refused_for_memory,
-            aborted_for_memory,
-            refused_for_descriptors,
-            "shedding load of the service that holds the most; check its upstream, or raise the limit"
-        );
     }
+}
+
+fn id_of(load: &Arc<ServiceLoad>) -> usize {
+    Arc::as_ptr(load).addr()
+}
+
+/// Divides the cgroup's socket buffers among the services, and returns their sum. What their sockets
+/// cannot hold belongs to other processes.
+fn divide_socket_bytes(loads: &[Arc<ServiceLoad>], group_bytes: u64) -> u64 {
+    let capacities: Vec<_> = loads.iter().map(|load| load.socket_capacity.load(Relaxed)).collect();
+    let capacity: u64 = capacities.iter().sum();
+    let own_bytes = capacity.min(group_bytes);
+    let fill = own_bytes as f64 / capacity.max(1) as f64;
+    for (load, capacity) in loads.iter().zip(capacities) {
+        load.socket_bytes.store((capacity as f64 * fill) as u64, Relaxed);
+    }
+    own_bytes
 }
 
 /// Returns `true` at most once per interval.
@@ -186,10 +210,4 @@ const GROWTH_BYTES_PER_MILLI: u64 = 1 << 20;
 const INTERVAL_MIN: Duration = Duration::from_millis(4);
 const ACTIVE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
-const REOPEN_INTERVAL: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// The most that the kernel holds for a socket without its buffers, and for a transfer's pipe.
-const SOCKET_KERNEL_BYTES: u64 = 8 << 10;
-const PIPE_KERNEL_BYTES: u64 = 1 << 20;
-/// Page tables and stacks, also of earlier processes that still drain.
-const PROCESS_KERNEL_BYTES: u64 = 4 << 20;

@@ -1,37 +1,51 @@
 //! Decides how to degrade from measurements of memory. It has no I/O, and takes the time as input.
 //!
-//! All thresholds are shares of the *room*: the limit, less what is in use without traffic. So a
-//! large configuration or another process in the cgroup causes no shedding by itself.
+//! All thresholds are shares of the *room*: what traffic holds, plus what is free. So a large
+//! configuration or another process in the cgroup causes no shedding by itself.
 
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
+use system::MemoryReading;
 use util::memory_pressure::MemoryPressure;
+use util::reload_room::ReloadDemand;
 
-use super::census::Census;
+use super::blame::{Blame, Holding, REQUESTS_GUARANTEED};
+use super::state::RETRY_AFTER_SECONDS;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sample {
-    pub(super) limit_bytes: u64,
-    pub(super) free_bytes: u64,
-    pub(super) process_bytes: u64,
+pub(super) struct Sample<'a> {
+    pub(super) memory: MemoryReading,
     pub(super) connections: usize,
-    pub(super) spooled_bytes: u64,
-    /// Whether a configuration was published since the last sample.
-    pub(super) is_reconfigured: bool,
-    pub(super) census: Census,
+    /// The services that hold anything.
+    pub(super) services: &'a [ServiceSample],
+    /// The part of their bytes that is in socket buffers.
+    pub(super) socket_bytes: u64,
+    pub(super) reload: ReloadDemand,
     pub(super) now: Instant,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ServiceSample {
+    pub(super) id: usize,
+    pub(super) in_flight: usize,
+    pub(super) bytes: u64,
+}
+
+#[derive(Clone, Debug, Default)]
 pub(super) struct Decision {
     pub(super) pressure: MemoryPressure,
-    pub(super) weight_ceiling: Option<usize>,
+    /// By service, the number of requests in flight at which it is refused.
+    pub(super) request_ceilings: HashMap<usize, usize>,
+    /// By service, the share of its bytes to free now.
+    pub(super) abort_shares: HashMap<usize, f64>,
     pub(super) connection_ceiling: Option<usize>,
-    /// Services above this weight lose their newest requests now.
-    pub(super) abort_above: Option<usize>,
+    pub(super) bounds_sockets: bool,
+    /// A reload that needs more waits. `None` if shedding would gain it little.
+    pub(super) reload_room: Option<u64>,
     pub(super) resting_bytes: u64,
     /// How much more memory can be used before refusals, and before aborts.
     pub(super) bytes_until_refusal: u64,
@@ -40,35 +54,67 @@ pub(super) struct Decision {
 
 #[derive(Default)]
 pub(super) struct MemoryPolicy {
+    /// What the process uses without traffic.
     resting_bytes: u64,
-    ceiling: Option<Ceiling>,
+    /// Its growth beyond what services hold: idle connections, caches and the allocator's slack.
+    uncounted_bytes: u64,
+    /// The size of a running reload, and when its memory is back at the latest.
+    reload: Option<(u64, Instant)>,
+    services: HashMap<usize, ServiceState>,
     connection_ceiling: Option<usize>,
-    last_abort: Option<Sample>,
+    /// When it was, and the least that traffic has held since.
+    last_abort: Option<(Instant, u64)>,
+    sampled_at: Option<Instant>,
 }
 
-/// The weight that a service may have. It may replace requests that end, because those reuse
-/// memory that the allocator has not returned.
+#[derive(Clone, Copy, Default)]
+struct ServiceState {
+    in_flight: usize,
+    bytes_before: u64,
+    holding: Holding,
+    ceiling: Option<Ceiling>,
+}
+
+/// It counts requests, because they take their memory only some time after their admission.
 #[derive(Clone, Copy)]
 struct Ceiling {
-    weight: f64,
-    is_rising: bool,
-    updated_at: Instant,
-    /// When a service was last near it.
+    requests: f64,
+    /// When the service was last near it.
     needed_at: Instant,
 }
 
+/// The free bytes at which each measure begins.
+struct Marks {
+    shortage: u64,
+    refusal: u64,
+    /// A small service is refused this much later than the largest, which then makes way for it.
+    small_service_margin: u64,
+    pause: u64,
+    abort: u64,
+}
+
+impl Decision {
+    /// Keeps only the measurements, and the shrinking of caches.
+    pub(super) fn without_shedding(self) -> Self {
+        Self {
+            pressure: self.pressure.min(MemoryPressure::ShrinkCaches),
+            resting_bytes: self.resting_bytes,
+            bytes_until_refusal: self.bytes_until_refusal,
+            bytes_until_abort: self.bytes_until_abort,
+            ..Self::default()
+        }
+    }
+}
+
 impl MemoryPolicy {
-    pub(super) fn decide(&mut self, sample: Sample) -> Decision {
-        let Sample { limit_bytes, free_bytes, connections, .. } = sample;
-        let traffic_bytes = self.attribute_to_traffic(&sample);
+    pub(super) fn decide(&mut self, sample: Sample<'_>) -> Decision {
+        let MemoryReading { limit_bytes, free_bytes, .. } = sample.memory;
+        self.track_reload(&sample);
+        let traffic_bytes = self.measure_traffic(&sample);
         let room = traffic_bytes + free_bytes;
-        // A reload builds the new configuration beside the old one.
-        let configuration_bytes = sample.process_bytes.saturating_sub(traffic_bytes);
-        let refusal_mark = (configuration_bytes / 2).clamp(room / 5, room / 4);
-        let abort_mark = room / 10;
-        let middle_mark = refusal_mark.midpoint(abort_mark);
-        let pressure = match 100 * traffic_bytes / (room - refusal_mark).max(1) {
-            _ if free_bytes < abort_mark => MemoryPressure::AbortRequests,
+        let marks = self.marks(room, &sample.reload);
+        let pressure = match 100 * traffic_bytes / (room - marks.refusal).max(1) {
+            _ if free_bytes < marks.abort => MemoryPressure::AbortRequests,
             100.. => MemoryPressure::RefuseRequests,
             90.. => MemoryPressure::CloseIdle,
             80.. => MemoryPressure::SkipCompression,
@@ -77,113 +123,169 @@ impl MemoryPolicy {
             _ if free_bytes < limit_bytes / 8 => MemoryPressure::ShrinkCaches,
             _ => MemoryPressure::None,
         };
-        let bytes_until_refusal = free_bytes.saturating_sub(refusal_mark);
-        let abort_above = self.plan_abort(sample, abort_mark);
-        if pressure >= MemoryPressure::RefuseRequests {
-            self.hold_ceiling(&sample, abort_above);
-        } else {
-            self.raise_ceiling(&sample, traffic_bytes, bytes_until_refusal);
-        }
-        self.connection_ceiling = (free_bytes < middle_mark)
-            .then(|| self.connection_ceiling.unwrap_or(connections + SPARE_CONNECTIONS));
-        let bytes_until_abort = free_bytes.saturating_sub(abort_mark);
-        // Below the middle, the ceiling sinks, and so reaches the next largest services.
-        let share = bytes_until_abort as f64 / (middle_mark - abort_mark).max(1) as f64;
-        let share = share.clamp(CEILING_SHARE_MIN, 1.0);
+        self.track_gains(sample.services, free_bytes < marks.shortage);
+        let holdings = self.services.values().map(|service| service.holding);
+        let blame = Blame::new(holdings, free_bytes, marks.shortage.saturating_sub(free_bytes));
+        self.move_ceilings(&sample, &marks, &blame);
+        let abort_shares = self.plan_aborts(&sample, traffic_bytes, marks.abort, &blame);
+        self.connection_ceiling = (free_bytes < marks.pause)
+            .then(|| self.connection_ceiling.unwrap_or(sample.connections + SPARE_CONNECTIONS));
+        let request_ceilings = self.services.iter().filter_map(|(id, service)| {
+            Some((*id, (service.ceiling?.requests as usize).max(REQUESTS_GUARANTEED)))
+        });
+        let can_make_room = traffic_bytes >= USEFUL_BYTES && free_bytes < reload_bytes_max(room);
         Decision {
             pressure,
-            weight_ceiling: self.ceiling.map(|ceiling| (ceiling.weight * share) as usize),
+            request_ceilings: request_ceilings.collect(),
+            abort_shares,
             connection_ceiling: self.connection_ceiling,
-            abort_above,
+            bounds_sockets: sample.socket_bytes > room / 16,
+            reload_room: can_make_room.then_some(free_bytes),
             resting_bytes: self.resting_bytes,
-            bytes_until_refusal,
-            bytes_until_abort,
+            bytes_until_refusal: free_bytes.saturating_sub(marks.refusal),
+            bytes_until_abort: free_bytes.saturating_sub(marks.abort),
         }
     }
 
-    /// Returns the memory that traffic holds: all growth, as far as the open work can explain it.
-    fn attribute_to_traffic(&mut self, sample: &Sample) -> u64 {
-        let used_bytes = sample.limit_bytes - sample.free_bytes;
-        let count = (sample.connections + sample.census.in_flight) as u64;
-        let mut most = count * WORK_BYTES_MAX + sample.census.transfers as u64 * TRANSFER_BYTES_MAX;
-        if sample.is_reconfigured {
+    fn track_reload(&mut self, sample: &Sample<'_>) {
+        self.reload.take_if(|(_, ends_at)| *ends_at <= sample.now);
+        let running = sample.reload.running_bytes.map(|bytes| (bytes, sample.now + SETTLE_TIME));
+        self.reload = self.reload.max(running);
+    }
+
+    /// Returns the memory that traffic holds. The growth of the process is the backstop for what is
+    /// not counted, as far as open connections and requests can explain it.
+    fn measure_traffic(&mut self, sample: &Sample<'_>) -> u64 {
+        let MemoryReading { limit_bytes, free_bytes, process_bytes, .. } = sample.memory;
+        let counted: u64 = sample.services.iter().map(|service| service.bytes).sum();
+        let in_flight: usize = sample.services.iter().map(|service| service.in_flight).sum();
+        let mut uncounted_max = (sample.connections + in_flight) as u64 * UNCOUNTED_BYTES_MAX;
+        if self.reload.is_some() {
             // The new configuration is the likelier cause of unusual growth.
-            most /= TYPICAL_DIVISOR;
+            uncounted_max = self.uncounted_bytes.min(uncounted_max / 16);
         }
-        most += sample.spooled_bytes;
-        let growth = used_bytes.saturating_sub(self.resting_bytes);
-        let traffic_bytes = growth.clamp(count * WORK_BYTES_MIN, most).min(used_bytes);
-        self.resting_bytes = used_bytes - traffic_bytes;
-        traffic_bytes
+        let counted_in_process = counted.saturating_sub(sample.socket_bytes);
+        let growth = process_bytes.saturating_sub(self.resting_bytes);
+        let growth = growth.min(counted_in_process + uncounted_max);
+        self.resting_bytes = process_bytes - growth;
+        self.uncounted_bytes = growth.saturating_sub(counted_in_process);
+        (counted + self.uncounted_bytes).min(limit_bytes - free_bytes)
     }
 
-    fn hold_ceiling(&mut self, sample: &Sample, abort_above: Option<usize>) {
-        let held = self.ceiling.filter(|ceiling| !ceiling.is_rising);
-        let weight = held.map_or(sample.census.largest_weight, |ceiling| ceiling.weight as usize);
-        self.ceiling = Some(Ceiling {
-            weight: weight.min(abort_above.unwrap_or(weight)).max(WEIGHT_MIN) as f64,
-            is_rising: false,
-            updated_at: sample.now,
-            needed_at: sample.now,
-        });
+    fn marks(&self, room: u64, reload: &ReloadDemand) -> Marks {
+        let last_reserve = room / 10;
+        // A reload builds the new configuration beside the old one, and may parse a file for that.
+        let parsing = (reload.parse_bytes_max.min(self.resting_bytes) + last_reserve).min(room / 2);
+        let reserve = (self.resting_bytes / 2).clamp(room / 5, room / 4).max(parsing);
+        let refusal = reserve.max(reload.waiting_bytes.min(reload_bytes_max(room)));
+        // A running reload returns most of what it takes.
+        let borrowed = self.reload.map_or(0, |(bytes, _)| bytes);
+        let lowered = |mark: u64| mark.saturating_sub(borrowed).max(mark / 4);
+        Marks {
+            shortage: refusal + (room - refusal) / 10,
+            refusal,
+            small_service_margin: room / 25,
+            pause: lowered(room / 7),
+            abort: lowered(last_reserve).max(reload.overdue_bytes.min(reload_bytes_max(room))),
+        }
     }
 
-    /// Rises gradually, because requests take their memory only some time after their admission.
-    fn raise_ceiling(&mut self, sample: &Sample, traffic_bytes: u64, spare_bytes: u64) {
-        let Some(ceiling) = &mut self.ceiling else { return };
-        let largest = sample.census.largest_weight as f64;
-        let unit_bytes = (traffic_bytes as f64 / largest.max(1.0)).clamp(1.0, UNIT_BYTES_MAX);
-        let fitting = largest + spare_bytes as f64 / unit_bytes;
-        if largest >= 0.9 * ceiling.weight {
-            ceiling.needed_at = sample.now;
+    fn track_gains(&mut self, samples: &[ServiceSample], is_short: bool) {
+        let previous = std::mem::take(&mut self.services);
+        for &ServiceSample { id, in_flight, bytes } in samples {
+            let mut service = previous.get(&id).copied().unwrap_or_default();
+            if service.ceiling.is_none() {
+                // Only a refused service keeps its blame when it shrinks.
+                service.holding.gained = 0;
+                if !is_short || bytes < service.bytes_before {
+                    service.bytes_before = bytes;
+                }
+            }
+            let gained = bytes.saturating_sub(service.bytes_before).max(service.holding.gained);
+            service.holding = Holding { held: bytes, gained: gained.min(bytes) };
+            self.services.insert(id, ServiceState { in_flight, ..service });
         }
-        let progress = (sample.now - ceiling.updated_at).div_duration_f64(RISE_TIME).min(1.0);
-        ceiling.weight += (fitting - ceiling.weight).max(0.0) * progress;
-        ceiling.is_rising = true;
-        ceiling.updated_at = sample.now;
-        self.ceiling.take_if(|ceiling| sample.now >= ceiling.needed_at + CEILING_LIFETIME);
     }
 
-    fn plan_abort(&mut self, sample: Sample, abort_mark: u64) -> Option<usize> {
-        let Sample { free_bytes, connections, census, now, .. } = sample;
-        if free_bytes > abort_mark + abort_mark / 2 {
-            self.last_abort = None;
+    /// Moves the ceiling of each cause gradually to the number of requests that fit.
+    fn move_ceilings(&mut self, sample: &Sample<'_>, marks: &Marks, blame: &Blame) {
+        let now = sample.now;
+        let elapsed = now - self.sampled_at.replace(now).unwrap_or(now);
+        let progress = elapsed.div_duration_f64(SETTLE_TIME).min(1.0);
+        let lifetime = Duration::from_secs(*RETRY_AFTER_SECONDS.end());
+        for service in self.services.values_mut() {
+            // Refusals do not help if all services together hold little.
+            if !blame.is_cause(service.holding) || blame.total < marks.small_service_margin {
+                service.ceiling = None;
+                continue;
+            }
+            let in_flight = service.in_flight as f64;
+            let held = service.holding.held as f64;
+            let smallness = 1.0 - held / blame.largest_cause as f64;
+            let mark = marks.refusal as f64 - marks.small_service_margin as f64 * smallness;
+            let spare_bytes = sample.memory.free_bytes as f64 - mark;
+            if spare_bytes < 0.0 {
+                service.ceiling.get_or_insert(Ceiling { requests: in_flight, needed_at: now });
+            }
+            let Some(ceiling) = &mut service.ceiling else { continue };
+            let fitting = (in_flight + spare_bytes * in_flight.max(1.0) / held).max(0.0);
+            ceiling.requests += (fitting - ceiling.requests) * progress;
+            if spare_bytes < 0.0 {
+                ceiling.requests = ceiling.requests.min(in_flight);
+            }
+            if in_flight >= ceiling.requests / 2.0 {
+                ceiling.needed_at = now;
+            }
+            service.ceiling.take_if(|ceiling| now >= ceiling.needed_at + lifetime);
         }
-        let deficit = abort_mark.checked_sub(free_bytes).filter(|deficit| *deficit > 0)?;
+    }
+
+    fn plan_aborts(
+        &mut self,
+        sample: &Sample<'_>,
+        traffic_bytes: u64,
+        mark: u64,
+        blame: &Blame,
+    ) -> HashMap<usize, f64> {
+        let free_bytes = sample.memory.free_bytes;
+        self.last_abort.take_if(|_| free_bytes > mark + mark / 2);
+        let deficit = mark.saturating_sub(free_bytes);
+        let depth = deficit as f64 / mark.max(1) as f64;
+        let is_for_reload = sample.reload.overdue_bytes > 0;
         // The allocator reuses freed memory that it cannot return, so only growth is urgent.
-        let last = self.last_abort.filter(|last| now < last.now + 2 * ABORT_INTERVAL);
-        let has_grown = last.is_none_or(|last| {
-            free_bytes + abort_mark / 8 <= last.free_bytes.max(abort_mark * 3 / 8)
-        });
-        let is_due = has_grown || last.is_some_and(|last| now >= last.now + ABORT_INTERVAL);
-        // Closing idle connections comes first, while there is time.
-        let are_most_idle = census.in_flight < connections / 8 && deficit < abort_mark / 2;
-        if !is_due || are_most_idle {
-            return None;
+        let (is_growing, is_due) = match &mut self.last_abort {
+            None => (blame.is_caused_by_gains && !is_for_reload, true),
+            Some((time, least_bytes)) => {
+                *least_bytes = traffic_bytes.min(*least_bytes);
+                let is_due = (depth > 0.5 || is_for_reload) && sample.now >= *time + SETTLE_TIME;
+                (traffic_bytes > *least_bytes + mark / 8, is_due)
+            }
+        };
+        // While there is time, closing idle connections and shrinking caches come first.
+        let is_useful = traffic_bytes >= USEFUL_BYTES
+            && blame.total as f64 >= traffic_bytes as f64 / 2.0 * (1.0 - depth);
+        if deficit == 0 || !is_useful || !(is_growing || is_due) {
+            return HashMap::default();
         }
-        self.last_abort = Some(sample);
-        let depth = deficit as f64 / abort_mark as f64;
-        let urgency = if has_grown { depth * depth } else { 0.0 };
-        let kept_share = (1.0 - ABORT_SHARE_MIN) * (1.0 - urgency);
-        Some((census.largest_weight as f64 * kept_share) as usize)
+        self.last_abort = Some((sample.now, traffic_bytes));
+        let victims = || self.services.iter().filter(|(_, it)| blame.is_main_cause(it.holding));
+        let held: u64 = victims().map(|(_, service)| service.holding.held).sum();
+        let urgency = if is_growing { depth * depth } else { 0.0 };
+        let share = ((deficit + mark / 8) as f64 / held as f64).clamp(urgency, 1.0);
+        victims().map(|(id, _)| (*id, share)).collect()
     }
 }
 
-/// The range of what a connection or a request plausibly holds.
-const WORK_BYTES_MIN: u64 = 2 << 10;
-const WORK_BYTES_MAX: u64 = 1 << 20;
-/// A grown window, socket buffers, or the inspection by a WAF.
-const TRANSFER_BYTES_MAX: u64 = 32 << 20;
-/// Ordinary work holds less than this fraction of those maxima.
-const TYPICAL_DIVISOR: u64 = 16;
-/// A smaller service is not the cause of a shortage.
-const WEIGHT_MIN: usize = 64;
-/// The most that one unit of weight is expected to take.
-const UNIT_BYTES_MAX: f64 = (64 << 10) as f64;
-const RISE_TIME: Duration = Duration::from_secs(1);
-const CEILING_LIFETIME: Duration = Duration::from_secs(5);
-const CEILING_SHARE_MIN: f64 = 0.125;
-/// Lets the clients of other sites in, and those of the largest get their 503.
+/// The size of a reload is an estimate, so traffic never has to leave entirely.
+fn reload_bytes_max(room: u64) -> u64 {
+    room - room / 4
+}
+
+/// The most that a connection or a request plausibly holds without being counted.
+const UNCOUNTED_BYTES_MAX: u64 = 1 << 20;
+/// Traffic that holds less is never aborted.
+const USEFUL_BYTES: u64 = 8 << 20;
+/// The time in which admitted work takes its memory, and ended work returns it.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// Lets the clients of other sites in, and those of the refused ones get their 503.
 const SPARE_CONNECTIONS: usize = 64;
-const ABORT_INTERVAL: Duration = Duration::from_secs(1);
-const ABORT_SHARE_MIN: f64 = 0.02;

@@ -2,6 +2,7 @@
 //!
 //! What the memory monitor shares with the workers and with metrics.
 
+use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -23,8 +24,8 @@ pub struct MemoryStatus {
 }
 
 pub(crate) struct OverloadState {
-    /// A service with this memory weight gets no further work.
-    pub(crate) weight_ceiling: AtomicUsize,
+    /// Whether any service has a ceiling on its requests.
+    pub(crate) has_request_ceilings: AtomicBool,
     /// Listeners pause at this many client connections.
     pub(crate) connection_ceiling: AtomicUsize,
     pub(crate) status: ArcSwapOption<MemoryStatus>,
@@ -34,19 +35,23 @@ pub(crate) struct OverloadState {
     /// Whether a worker has worked since the monitor last looked.
     pub(crate) has_activity: AtomicBool,
     pub(crate) is_monitor_idle: AtomicBool,
-    pub(crate) is_reconfigured: AtomicBool,
+    /// `core.disableLoadShedding`.
+    pub(crate) is_disabled: AtomicBool,
+    /// When a request last found descriptors short, in Unix seconds.
+    pub(crate) descriptors_short_at: AtomicU64,
 }
 
 impl Default for OverloadState {
     fn default() -> Self {
         Self {
-            weight_ceiling: AtomicUsize::new(usize::MAX),
+            has_request_ceilings: AtomicBool::new(false),
             connection_ceiling: AtomicUsize::new(usize::MAX),
             status: ArcSwapOption::empty(),
             configured_limit: AtomicU64::new(u64::MAX),
             monitor: OnceLock::new(),
             has_activity: AtomicBool::new(false),
-            is_reconfigured: AtomicBool::new(false),
+            is_disabled: AtomicBool::new(false),
+            descriptors_short_at: AtomicU64::new(0),
             is_monitor_idle: AtomicBool::new(false),
         }
     }
@@ -66,3 +71,6 @@ impl OverloadState {
         ceiling != usize::MAX && count() >= ceiling
     }
 }
+
+/// When refused clients return. A shortage is over once none has done so.
+pub(super) const RETRY_AFTER_SECONDS: RangeInclusive<u64> = 3..=9;

@@ -49,7 +49,10 @@ impl EncoderPermit {
             Encoding::Brotli => 3584 << 10,
             Encoding::Zstd => 384 << 10,
         };
-        Some(Self { encoding, _reservation: Some(ENCODER_POOL.try_reserve(encoder_bytes)?) })
+        Some(Self {
+            encoding,
+            _reservation: Some(ENCODER_POOL.try_reserve(encoder_bytes)?.charged()),
+        })
     }
 }
 

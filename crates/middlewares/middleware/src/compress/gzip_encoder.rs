@@ -85,7 +85,8 @@ impl GzipEncoder {
         let state = match &mut self.state {
             Some(state) => state,
             absent => {
-                self.reservation = self.pool.try_reserve(STATE_BYTES);
+                self.reservation =
+                    self.pool.try_reserve(STATE_BYTES).map(SpareReservation::charged);
                 absent.insert(take_worker_state(&self.history.bytes)?)
             }
         };

@@ -1,158 +1,223 @@
-//! Seeded histories of a node with a busy and a quiet site.
-
-use std::collections::VecDeque;
+//! The policy in a simulated container, with sites of unequal cost per request.
 
 use super::*;
 
 const MIB: u64 = 1 << 20;
-const QUIET_REQUESTS: usize = 4;
-const STEP: Duration = Duration::from_millis(5);
+const CHAT: usize = 0;
+const FILES: usize = 1;
 
-/// A process whose allocator reuses freed memory at once, and returns it late.
-struct Node {
+#[derive(Clone, Copy, Default)]
+struct Site {
+    in_flight: usize,
+    request_bytes: u64,
+    refused: usize,
+    aborted: usize,
+}
+
+struct Container {
     policy: MemoryPolicy,
     limit_bytes: u64,
     resting_bytes: u64,
-    request_bytes: u64,
-    busy_requests: usize,
-    is_reconfigured: bool,
-    recent_usage: VecDeque<u64>,
+    neighbor_bytes: u64,
+    sites: [Site; 2],
+    reload: ReloadDemand,
+    decision: Decision,
     now: Instant,
 }
 
-impl Node {
-    fn start(random: &mut fastrand::Rng, resting_percent: u64) -> Self {
-        let limit_bytes = [128, 512, 4096][random.usize(..3)] * MIB;
-        let mut node = Self {
+impl Container {
+    fn start(limit_mib: u64, resting_mib: u64) -> Self {
+        let site = |kib: u64| Site { request_bytes: kib << 10, ..Site::default() };
+        let mut container = Self {
             policy: MemoryPolicy::default(),
-            limit_bytes,
-            resting_bytes: limit_bytes * resting_percent / 100,
-            request_bytes: random.u64(16..128) << 10,
-            busy_requests: 0,
-            is_reconfigured: false,
-            recent_usage: vec![0; random.usize(1..100)].into(),
+            limit_bytes: limit_mib * MIB,
+            resting_bytes: resting_mib * MIB,
+            neighbor_bytes: 0,
+            sites: [site(20), site(200)],
+            reload: ReloadDemand::default(),
+            decision: Decision::default(),
             now: Instant::now(),
         };
-        node.step(0);
-        node
+        container.run(1, [0, 0]);
+        container
     }
 
-    fn fitting_requests(&self) -> usize {
-        ((self.limit_bytes - self.resting_bytes) / self.request_bytes) as usize
+    fn process_bytes(&self) -> u64 {
+        let held = self.sites.iter().map(|site| site.in_flight as u64 * site.request_bytes);
+        self.resting_bytes + held.sum::<u64>()
     }
 
-    /// Measures, applies the decision, and admits some of `arrivals`.
-    fn step(&mut self, arrivals: usize) -> Decision {
-        let count = self.busy_requests;
-        self.now += STEP;
-        self.recent_usage.pop_front();
-        self.recent_usage.push_back(self.resting_bytes + count as u64 * self.request_bytes);
-        let used_bytes = self.recent_usage.iter().max().expect("a usage");
-        let decision = self.policy.decide(Sample {
-            limit_bytes: self.limit_bytes,
-            free_bytes: self.limit_bytes.checked_sub(*used_bytes).expect("no kill"),
-            process_bytes: *used_bytes,
-            connections: count,
-            spooled_bytes: 0,
-            is_reconfigured: std::mem::take(&mut self.is_reconfigured),
-            census: Census { in_flight: count, largest_weight: count, ..Census::default() },
-            now: self.now,
-        });
-        let kept = count.min(decision.abort_above.unwrap_or(count));
-        let ceiling = decision.weight_ceiling.unwrap_or(usize::MAX);
-        self.busy_requests = (kept + arrivals).min(ceiling.max(kept));
-        decision
+    fn free_bytes(&self) -> u64 {
+        let used_bytes = self.process_bytes() + self.neighbor_bytes;
+        self.limit_bytes.checked_sub(used_bytes).expect("the process is not killed")
+    }
+
+    /// In each step of 10 ms, this many clients arrive at each site, and stay.
+    fn run(&mut self, steps: usize, arrivals: [usize; 2]) {
+        for _ in 0..steps {
+            self.now += Duration::from_millis(10);
+            let mut services = Vec::new();
+            for (id, site) in self.sites.iter_mut().enumerate() {
+                let share = self.decision.abort_shares.get(&id).unwrap_or(&0.0);
+                let aborted = (site.in_flight as f64 * share).ceil() as usize;
+                let ceiling = self.decision.request_ceilings.get(&id).unwrap_or(&usize::MAX);
+                let admitted = ceiling.saturating_sub(site.in_flight).min(arrivals[id]);
+                site.aborted += aborted;
+                site.refused += arrivals[id] - admitted;
+                site.in_flight = site.in_flight + admitted - aborted;
+                let bytes = site.in_flight as u64 * site.request_bytes;
+                if bytes > 0 {
+                    services.push(ServiceSample { id, in_flight: site.in_flight, bytes });
+                }
+            }
+            let memory = MemoryReading {
+                limit_bytes: self.limit_bytes,
+                free_bytes: self.free_bytes(),
+                process_bytes: self.process_bytes(),
+                socket_bytes: None,
+            };
+            self.decision = self.policy.decide(Sample {
+                memory,
+                connections: self.sites.iter().map(|site| site.in_flight).sum(),
+                services: &services,
+                socket_bytes: 0,
+                reload: self.reload,
+                now: self.now,
+            });
+        }
+    }
+
+    #[track_caller]
+    fn assert_unharmed(&self, id: usize) {
+        assert_eq!((self.sites[id].refused, self.sites[id].aborted), (0, 0));
+        assert!(!self.decision.request_ceilings.contains_key(&id));
     }
 }
 
 #[test]
-fn load_shedding_trims_busy_site_and_spares_quiet_one() {
+fn a_flood_is_refused_without_aborts_whatever_the_other_site_holds() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut node = Node::start(&mut random, 5 + seed % 25);
-        let fitting = node.fitting_requests();
-        for step in 0..400 {
-            node.busy_requests -= random.usize(..=node.busy_requests / 100);
-            let decision = node.step(random.usize(fitting / 50..fitting / 25));
-            assert!(decision.weight_ceiling.is_none_or(|ceiling| ceiling > QUIET_REQUESTS));
-            assert_eq!(decision.abort_above, None, "seed {seed}");
-            assert!(step < 100 || node.busy_requests >= fitting * 7 / 10, "seed {seed}");
-        }
-        node.busy_requests = 0;
-        assert!(node.step(0).pressure <= MemoryPressure::ShrinkCaches, "seed {seed}");
+        let mut container = Container::start(128, random.u64(10..30));
+        container.run(random.usize(..300), [10, 0]);
+        container.run(1000, [0, random.usize(1..20)]);
+        container.assert_unharmed(CHAT);
+        assert!(container.sites[FILES].refused > 0, "seed {seed}");
+        assert_eq!(container.sites[FILES].aborted, 0, "seed {seed}");
+        assert!(container.free_bytes() < 26 * MIB, "seed {seed}");
     }
 }
 
 #[test]
-fn growing_in_flight_requests_are_aborted_before_memory_limit_is_reached() {
-    for seed in 0..100 {
-        let mut random = fastrand::Rng::with_seed(seed);
-        let mut node = Node::start(&mut random, 10);
-        node.busy_requests = node.fitting_requests() * 3 / 4;
-        // Within a second, they grow by a half, or sevenfold. The latter may cost nearly all of them.
-        let is_extreme = seed % 2 == 0;
-        for _ in 0..200 {
-            node.request_bytes +=
-                random.u64(..node.request_bytes / if is_extreme { 50 } else { 250 });
-            node.step(0);
-        }
-        assert!(is_extreme || node.busy_requests >= node.fitting_requests() / 2, "seed {seed}");
+fn requests_that_grow_after_admission_are_aborted_and_a_larger_site_is_spared() {
+    let mut container = Container::start(128, 12);
+    container.run(100, [35, 0]);
+    container.sites[FILES].request_bytes = 0;
+    container.run(1, [0, 300]);
+    for _ in 0..100 {
+        container.sites[FILES].request_bytes += 10 << 10;
+        container.run(1, [0, 0]);
     }
+    assert!((20..50).contains(&container.sites[FILES].in_flight));
+    container.assert_unharmed(CHAT);
 }
 
 #[test]
-fn a_configuration_that_fills_most_memory_causes_no_shedding() {
-    for seed in 0..100 {
-        let mut random = fastrand::Rng::with_seed(seed);
-        let mut node = Node::start(&mut random, 60 + seed % 36);
-        for _ in 0..100 {
-            node.busy_requests = random.usize(..node.fitting_requests() * 2 / 5);
-            assert!(node.step(0).pressure <= MemoryPressure::ShrinkCaches, "seed {seed}");
-        }
+fn a_neighbor_that_leaves_some_room_causes_no_shedding() {
+    let mut container = Container::start(512, 12);
+    container.run(30, [10, 0]);
+    container.neighbor_bytes = 488 * MIB;
+    container.run(20, [1, 0]);
+    container.assert_unharmed(CHAT);
+}
+
+#[test]
+fn traffic_that_holds_little_is_not_aborted_in_a_full_container() {
+    let mut container = Container::start(512, 12);
+    container.run(30, [10, 0]);
+    container.neighbor_bytes = container.free_bytes();
+    container.run(500, [0, 0]);
+    assert_eq!(container.sites[CHAT].aborted, 0);
+}
+
+#[test]
+fn the_site_with_most_bytes_pays_when_a_neighbor_takes_the_room() {
+    let mut container = Container::start(256, 12);
+    container.run(100, [10, 4]);
+    container.neighbor_bytes = container.free_bytes() - 2 * MIB;
+    container.run(500, [0, 0]);
+    assert!((1..80).contains(&container.sites[FILES].aborted));
+    container.assert_unharmed(CHAT);
+}
+
+#[test]
+fn a_refused_site_makes_way_for_a_smaller_one() {
+    let mut container = Container::start(128, 12);
+    container.run(500, [0, 5]);
+    for _ in 0..1000 {
+        container.sites[FILES].in_flight -= 2;
+        container.run(1, [1, 5]);
     }
+    container.assert_unharmed(CHAT);
+    assert!(container.sites[FILES].in_flight > 300);
+}
+
+#[test]
+fn a_ceiling_ends_after_the_flood() {
+    let mut container = Container::start(128, 12);
+    container.run(500, [0, 5]);
+    container.sites[FILES].in_flight = 100;
+    container.run(1000, [0, 0]);
+    assert!(container.decision.request_ceilings.is_empty());
 }
 
 #[test]
 fn memory_pressure_levels_escalate_in_order() {
-    let mut node = Node::start(&mut fastrand::Rng::with_seed(1), 10);
+    let mut container = Container::start(128, 12);
     let mut steps = Vec::new();
-    for percent in 0..95 {
-        node.busy_requests = node.fitting_requests() * percent / 100;
-        steps.push(node.step(0).pressure as u8);
+    for _ in 0..600 {
+        container.run(1, [0, 1]);
+        steps.push(container.decision.pressure as u8);
     }
     steps.dedup();
-    assert_eq!(steps, [0, 1, 2, 3, 4, 5, 6]);
-}
-
-#[test]
-fn body_spooled_to_tmpfs_raises_memory_pressure() {
-    let mut policy = MemoryPolicy::default();
-    let first_refusal = (0..100).find(|mebibytes| {
-        let decision = policy.decide(Sample {
-            limit_bytes: 110 * MIB,
-            free_bytes: (100 - mebibytes) * MIB,
-            process_bytes: 10 * MIB,
-            connections: 1,
-            spooled_bytes: mebibytes * MIB,
-            is_reconfigured: false,
-            census: Census::default(),
-            now: Instant::now(),
-        });
-        decision.pressure >= MemoryPressure::RefuseRequests
-    });
-    assert_eq!(first_refusal, Some(80));
+    assert_eq!(steps, [0, 1, 2, 3, 4, 5]);
 }
 
 #[test]
 fn a_large_configuration_that_arrives_under_traffic_causes_no_shedding() {
-    for seed in 0..100 {
-        let mut node = Node::start(&mut fastrand::Rng::with_seed(seed), 10);
-        node.request_bytes = 20 << 10;
-        node.step(100);
-        node.resting_bytes = node.limit_bytes * 85 / 100;
-        node.is_reconfigured = true;
-        for _ in 0..10 {
-            assert!(node.step(0).pressure <= MemoryPressure::ShrinkCaches, "seed {seed}");
-        }
-    }
+    let mut container = Container::start(512, 12);
+    container.run(50, [10, 0]);
+    container.reload.running_bytes = Some(0);
+    container.resting_bytes = 470 * MIB;
+    container.run(1, [0, 0]);
+    container.reload.running_bytes = None;
+    container.run(300, [1, 0]);
+    container.assert_unharmed(CHAT);
+    assert!(container.decision.pressure <= MemoryPressure::ShrinkCaches);
+}
+
+#[test]
+fn a_reload_at_capacity_has_room_and_aborts_nothing() {
+    let mut container = Container::start(128, 40);
+    container.reload.parse_bytes_max = 30 * MIB;
+    container.run(500, [10, 0]);
+    assert!(container.decision.reload_room >= Some(30 * MIB));
+    container.reload.running_bytes = Some(30 * MIB);
+    container.resting_bytes += 35 * MIB;
+    container.run(300, [10, 0]);
+    assert_eq!(container.sites[CHAT].aborted, 0);
+}
+
+#[test]
+fn a_waiting_reload_refuses_the_largest_site_and_aborts_only_when_overdue() {
+    let mut container = Container::start(128, 12);
+    container.run(100, [5, 3]);
+    container.reload.waiting_bytes = 60 * MIB;
+    container.run(100, [1, 1]);
+    assert!(container.sites[FILES].refused > 90);
+    assert_eq!(container.sites[FILES].aborted, 0);
+    container.reload.overdue_bytes = 60 * MIB;
+    container.run(3, [0, 1]);
+    assert!((60 * MIB..70 * MIB).contains(&container.free_bytes()));
+    container.assert_unharmed(CHAT);
 }

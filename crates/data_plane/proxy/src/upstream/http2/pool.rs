@@ -17,12 +17,14 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use crate::coarse_clock::CoarseClock;
+use crate::current_work;
 use crate::upstream::connect::{AlpnOffer, ClientAddresses, connect_socket};
 use crate::upstream::http2::connection::Connection;
 use crate::upstream::http2::stream_window::reserve_head_start;
 use crate::upstream::http2::takeover::Offers;
 use crate::upstream::idle_expiry::{IdleExpiry, NextSweep};
 use crate::upstream::non_multiplexed::connection::Connection as Http1Connection;
+use crate::work::Work;
 
 /// Maximum connections per server. Further requests wait for a free stream.
 const CONNECTIONS_MAX: usize = 1024;
@@ -184,6 +186,7 @@ impl Http2Pool {
             .or_else(|| least_busy().filter(|_| connections.len() >= DOWNLOAD_CONNECTIONS_MAX))
             .or_else(|| usable().filter(|it| it.is_stalled()).nth(STALLED_MAX - 1))?;
         let is_reused = connection.acquire_stream();
+        current_work::with(Work::record_shared_upstream);
         let head_start = reserve_head_start(connection.round_trip());
         Some(StreamSlot {
             connection: Rc::clone(connection),

@@ -14,6 +14,7 @@ use h2::SendStream;
 use header_list::HeaderList;
 use tokio::time::Sleep;
 
+use crate::current_work::watch_write;
 use crate::http::hop_by_hop;
 
 /// Sends a body with backpressure. It reads at most one chunk beyond the server's window.
@@ -187,7 +188,7 @@ impl Http2Upload {
             {
                 return Poll::Ready(Err(error));
             }
-            ready!(self.poll_send_chunk(context))?;
+            ready!(watch_write(self.poll_send_chunk(context)))?;
         }
     }
 

@@ -8,14 +8,17 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use telemetry::memory_charge::MemoryCharge;
 
 #[derive(Default)]
 pub(super) struct UnreadData {
     chunks: VecDeque<Vec<u8>>,
+    charge: MemoryCharge,
 }
 
 impl UnreadData {
     pub(super) fn push(&mut self, mut data: &[u8]) {
+        self.charge.add(data.len());
         if let Some(last) = self.chunks.back_mut() {
             let (fitting, rest) = data.split_at(data.len().min(CHUNK_BYTES - last.len()));
             // A size that the allocator does not round up.
@@ -27,7 +30,7 @@ impl UnreadData {
     }
 
     pub(super) fn pop(&mut self) -> Option<Bytes> {
-        self.chunks.pop_front().map(Bytes::from)
+        self.chunks.pop_front().inspect(|chunk| self.charge.subtract(chunk.len())).map(Bytes::from)
     }
 }
 

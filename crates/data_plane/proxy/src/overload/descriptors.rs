@@ -1,0 +1,62 @@
+//! Finds the services that cause a shortage of file descriptors.
+//!
+//! Workers decide this themselves, because a burst takes the last descriptors faster than another
+//! thread could react.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::SystemTime;
+
+use telemetry::saturation::ServiceLoad;
+
+use super::blame::{Blame, Holding, REQUESTS_GUARANTEED};
+use super::state::RETRY_AFTER_SECONDS;
+use crate::net::{self, DescriptorUse};
+use crate::worker::Worker;
+
+pub(super) fn causes_shortage(worker: &Worker, load: &ServiceLoad) -> bool {
+    if !net::were_descriptors_short() || worker.workers.overload.is_disabled.load(Relaxed) {
+        return false;
+    }
+    let now = worker.clock.now();
+    let limit = system::open_file_limit() as u64;
+    let cached = worker.descriptor_blame.get().filter(|(taken_at, _)| *taken_at == now);
+    let blame = cached.map_or_else(|| assign_blame(worker, limit), |(_, blame)| blame);
+    worker.descriptor_blame.set(Some((now, blame)));
+    let holding = holding_of(load);
+    let step = match holding.held > blame.largest_cause / 2 {
+        true => DescriptorUse::RefuseLargest,
+        false => DescriptorUse::RefuseSmaller,
+    };
+    let is_scarce = || DescriptorUse::from_count(holding.held) >= step || step.is_reached();
+    // Connections without a request can hold the descriptors. Refusals would not help then.
+    if holding.held.max(blame.total) < limit / 8
+        || load.in_flight() < REQUESTS_GUARANTEED
+        || !blame.is_cause(holding)
+        || !is_scarce()
+    {
+        return false;
+    }
+    worker.connection_pool.close_idle();
+    is_scarce()
+}
+
+fn assign_blame(worker: &Worker, limit: u64) -> Blame {
+    let now = util::unix_seconds(SystemTime::now());
+    let short_at = worker.workers.overload.descriptors_short_at.swap(now, Relaxed);
+    let is_new_shortage = now.abs_diff(short_at) > *RETRY_AFTER_SECONDS.end()
+        && !DescriptorUse::RefuseLargest.is_reached();
+    let mut holdings = Vec::new();
+    ServiceLoad::for_each(|load| {
+        if is_new_shortage || load.descriptors() < load.descriptors_before.load(Relaxed) {
+            load.descriptors_before.store(load.descriptors(), Relaxed);
+        }
+        holdings.extend((load.descriptors() > 0).then(|| holding_of(load)));
+    });
+    // Refusals begin halfway between the first step and the pause of the listeners.
+    Blame::new(holdings.iter().copied(), limit / 16, limit / 16)
+}
+
+fn holding_of(load: &ServiceLoad) -> Holding {
+    let held = load.descriptors();
+    Holding { held, gained: held.saturating_sub(load.descriptors_before.load(Relaxed)) }
+}
