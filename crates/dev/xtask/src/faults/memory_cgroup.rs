@@ -6,7 +6,7 @@ use std::{fs, io, thread};
 
 use anyhow::{Context, Result};
 
-/// A cgroup without swap, removed on drop.
+/// A cgroup that is removed on drop. It starts without swap.
 pub(super) struct MemoryCgroup(pub(super) PathBuf);
 
 impl MemoryCgroup {
@@ -22,6 +22,10 @@ impl MemoryCgroup {
         // A kernel without swap lacks the file.
         let _ = fs::write(group.0.join(swap_file), "0");
         Ok(group)
+    }
+
+    pub(super) fn allow_swap(&self, bytes: u64) -> Result<()> {
+        fs::write(self.0.join("memory.swap.max"), bytes.to_string()).context("swap needs cgroup v2")
     }
 
     pub(super) fn add_process(&self, pid: u32) -> io::Result<()> {
@@ -41,12 +45,16 @@ impl Drop for MemoryCgroup {
     }
 }
 
-/// Returns the memory that counts against a cgroup's limit, without the page cache.
+/// Returns the memory and swap that count against a cgroup's limits, without the page cache.
 pub(super) fn used_bytes(group: &Path) -> Result<u64> {
     let counter = if is_v2(group) { "memory.current" } else { "memory.usage_in_bytes" };
     let mut bytes: u64 = fs::read_to_string(group.join(counter))?.trim().parse()?;
+    if let Ok(swapped) = fs::read_to_string(group.join("memory.swap.current")) {
+        bytes += swapped.trim().parse::<u64>()?;
+    }
     for line in fs::read_to_string(group.join("memory.stat"))?.lines() {
-        if let Some(("active_file" | "inactive_file", cached)) = line.split_once(' ') {
+        if let Some(("active_file" | "inactive_file" | "swapcached", cached)) = line.split_once(' ')
+        {
             bytes = bytes.saturating_sub(cached.parse()?);
         }
     }

@@ -21,6 +21,7 @@ mod slowloris;
 mod truncated_responses;
 mod upstream_failures;
 mod upstream_request_log;
+mod virtual_machine;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -29,8 +30,8 @@ use anyhow::{Context, Result, bail};
 use testkit::proxy_process::ProxyProcess;
 
 use self::http2_floods::Attack;
-use self::options::Options;
 pub(crate) use self::options::USAGE;
+use self::options::{Machine, Options};
 use self::slow_client::ClientProtocol;
 use self::slowloris::SlowPhase;
 use self::upstream_failures::{Protocol, UpstreamFault};
@@ -103,6 +104,9 @@ pub(crate) fn run(mut args: crate::cli_args::Options) -> Result<()> {
     } else {
         external_programs::find_or_build_ferrovia(options.ferrovia_binary.as_deref(), "release")?
     };
+    if options.machine == Machine::StartsGuest && !options.search.only_prints {
+        return virtual_machine::rerun(&binary);
+    }
     let run = Run { binary, options };
     let mut failed = 0;
     for scenario in &run.options.scenarios {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::Scenario;
 use super::mixed::Search;
@@ -14,7 +14,7 @@ usage: cargo xtask faults [--ferrovia PATH] [--only name,name] [--seconds N] [--
                           [--clients N] [--leak-seconds N] [--reload-seconds N] [--wide]
                           [--seed N] [--seeds N] [--mixed-seconds N] [--case JSON] [--jobs N]
                           [--shrink-seconds N] [--no-shrink] [--print] [--surge-seconds N]
-                          [--baseline PATH]
+                          [--baseline PATH] [--vm]
 
   --ferrovia        the binary to run; default: built here with the profile `release`
   --only            scenarios to run, or groups of them; default: all of
@@ -48,6 +48,7 @@ a time, and does not reduce it.
   --no-shrink       print only the seeds
   --print           print the case of --seed, and do not run it
   --surge-seconds   the longest time for the clients of an `overload` case to arrive; default 20
+  --vm              run `overload` under QEMU, on Debian's kernel with cgroup v2 and swap
 ";
 
 #[derive(Debug, PartialEq)]
@@ -61,6 +62,15 @@ pub(super) struct Options {
     pub(super) reload_interval: Duration,
     pub(super) surge_seconds: u64,
     pub(super) search: Search,
+    pub(super) machine: Machine,
+}
+
+/// The role of this process with regard to `--vm`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Machine {
+    Host,
+    StartsGuest,
+    Guest,
 }
 
 impl Options {
@@ -86,8 +96,17 @@ impl Options {
             reload_interval: Duration::from_secs(args.take_number("--reload-seconds", 10, 3600)?),
             surge_seconds: args.take_number("--surge-seconds", 20, 3600)?,
             search: Search::parse(&mut args, long_seconds)?,
+            machine: match (args.take_flag("--vm"), args.take_flag("--in-vm")) {
+                (false, false) => Machine::Host,
+                (true, false) => Machine::StartsGuest,
+                (_, true) => Machine::Guest,
+            },
         };
         args.finish()?;
+        ensure!(
+            options.machine == Machine::Host || options.scenarios == [Scenario::Overload],
+            "option --vm needs --only overload"
+        );
         Ok(options)
     }
 }

@@ -1,4 +1,4 @@
-//! The clients of the busy site. Each tries until it has one whole response.
+//! The clients of a site. Each tries until it has one whole response.
 //!
 //! Only a burst of them waits for admission at a time, so the proxy sets the pace. The load
 //! therefore exhausts memory rather than the CPU, however slow the machine is.
@@ -15,11 +15,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 
 use super::case::{Case, Protocol, Traffic};
-use super::site::BUSY_HOST;
-use super::transport::{ChannelBody, Connection, Dialer, drain, text};
+use super::transport::{ChannelBody, Connection, Dialer, drain, skip, text};
 use super::upstream::{CLIENT_HEADER, Upstream};
 
 pub(super) struct Crowd {
+    host: &'static str,
     case: Case,
     dialer: Dialer,
     upstream: Arc<Upstream>,
@@ -57,8 +57,14 @@ enum Reply {
 }
 
 impl Crowd {
-    pub(super) fn new(case: &Case, dialer: &Dialer, upstream: &Arc<Upstream>) -> Arc<Self> {
+    pub(super) fn new(
+        host: &'static str,
+        case: &Case,
+        dialer: &Dialer,
+        upstream: &Arc<Upstream>,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            host,
             case: case.clone(),
             dialer: dialer.clone(),
             upstream: Arc::clone(upstream),
@@ -115,7 +121,7 @@ impl Crowd {
                 self.tally().held -= 1;
                 result
             }
-            result = timeout(ADMISSION_TIMEOUT, &mut exchange) => {
+            result = timeout(self.case.scale(ADMISSION_TIMEOUT), &mut exchange) => {
                 result.unwrap_or_else(|_| Err(anyhow!("timeout")))
             }
         };
@@ -142,13 +148,16 @@ impl Crowd {
 
     async fn exchange(&self, client: usize, traffic: Traffic, protocol: Protocol) -> Result<Reply> {
         let mut connection = self.connect(client, protocol).await?;
-        let mut response = connection.send(BUSY_HOST, self.request(client, traffic)?).await?;
+        let mut response = connection.send(self.host, self.request(client, traffic)?).await?;
         match response.status().as_u16() {
             101 => {
                 TokioIo::new(hyper::upgrade::on(response).await?).read_u16().await?;
             }
             200 => {
                 if traffic == Traffic::Download {
+                    if self.case.has_default_socket_buffers {
+                        skip(response.body_mut(), FAST_START_BYTES).await?;
+                    }
                     self.upstream.wait_for_release().await;
                 }
                 drain(response.body_mut()).await?;
@@ -166,7 +175,7 @@ impl Crowd {
 
     async fn connect(&self, client: usize, protocol: Protocol) -> Result<Connection> {
         if !protocol.is_http2() {
-            return self.dialer.connect(protocol, BUSY_HOST).await;
+            return self.dialer.connect(protocol, self.host).await;
         }
         let kinds = self.case.mix.len();
         let key = (client % kinds, client / kinds / STREAMS_PER_CONNECTION);
@@ -177,7 +186,7 @@ impl Crowd {
         if let Some(connection) = slot.as_ref().and_then(Connection::share) {
             return Ok(connection);
         }
-        let connection = self.dialer.connect(protocol, BUSY_HOST).await?;
+        let connection = self.dialer.connect(protocol, self.host).await?;
         *slot = connection.share();
         Ok(connection)
     }
@@ -226,6 +235,8 @@ impl Tally {
 
 /// The burst before and after the surge.
 const CALM_BURST: usize = 16;
+/// The kernel enlarges the socket buffers of a download that starts fast.
+const FAST_START_BYTES: usize = 1 << 20;
 const STREAMS_PER_CONNECTION: usize = 100;
 /// The time between a head and its body. An upload costs little at the moment of its admission.
 const UPLOAD_DELAY: Duration = Duration::from_millis(30);

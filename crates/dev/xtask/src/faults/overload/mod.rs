@@ -2,12 +2,14 @@
 //!
 //! - `case.rs` draws a case from a seed, and `site.rs` starts its proxy.
 //! - `phases.rs` runs and judges it, in a child process with its own namespaces.
-//! - `crowd.rs` has the clients of the busy site, and `upstream.rs` its server.
+//! - `crowd.rs` has the clients of the busy or the innocent site, and `upstream.rs` their server.
+//! - `neighbor.rs` is another process in the cgroup.
 //! - `probes.rs` watches the quiet site, `/ping` and a protected route.
 //! - `transport.rs` has the connections and bodies of them all.
 
 mod case;
 mod crowd;
+mod neighbor;
 mod phases;
 mod probes;
 mod site;
@@ -25,13 +27,15 @@ use testkit::temp_dir::TempDir;
 
 use self::case::Case;
 use super::memory_cgroup::MemoryCgroup;
+use super::options::Machine;
 use super::{Outcome, Report, Run};
 use crate::external_programs::{capture_output, raise_fd_limit, require};
 use crate::namespaces;
 
 pub(super) fn run(run: &Run) -> Result<Outcome> {
     let search = &run.options.search;
-    let generate = |seed| Case::generate(seed, run.options.surge_seconds);
+    let is_emulated = run.options.machine != Machine::Host;
+    let generate = |seed| Case::generate(seed, run.options.surge_seconds, is_emulated);
     if search.only_prints {
         let seed = search.first_seed.context("option --print needs --seed")?;
         println!("--case '{}'", serde_json::to_string(&generate(seed))?);
@@ -80,6 +84,9 @@ pub(super) fn run_isolated(binary: &Path, case: &str, cgroup: &Path) -> Result<(
 
 fn run_in_child(binary: &Path, case: &Case) -> Result<Report> {
     let cgroup = MemoryCgroup::create(case.limit_mib << 20)?;
+    if case.swap_mib > 0 {
+        cgroup.allow_swap(case.swap_mib << 20)?;
+    }
     // Unlike `/tmp`, this directory is on a disk.
     let directory = TempDir::create_in(Path::new("/var/tmp"), "overload")?;
     let mut command = namespaces::rerun_command()?;

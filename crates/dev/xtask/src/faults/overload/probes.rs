@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::case::Protocol;
+use super::case::{Case, Protocol};
 use super::site::{BUSY_HOST, QUIET_HOST};
 use super::transport::Dialer;
 use crate::faults::Report;
@@ -16,11 +16,16 @@ use crate::faults::Report;
 type Sample = (Result<u16, String>, Duration);
 
 /// Sends requests until the sender of `stop` is dropped, and judges the responses.
-pub(super) async fn run(sites: Dialer, api: Dialer, stop: watch::Receiver<()>) -> Report {
+pub(super) async fn run(
+    case: Case,
+    sites: Dialer,
+    api: Dialer,
+    stop: watch::Receiver<()>,
+) -> Report {
     let (quiet, ping, protected) = tokio::join!(
-        sample(&sites, &Protocol::ALL, (QUIET_HOST, "/"), 20, &stop),
-        sample(&api, &[Protocol::Http1], ("localhost", "/ping"), 4, &stop),
-        sample(&sites, &Protocol::ALL, (BUSY_HOST, "/Protected"), 4, &stop),
+        sample(&case, &sites, &Protocol::ALL, (QUIET_HOST, "/"), 20, &stop),
+        sample(&case, &api, &[Protocol::Http1], ("localhost", "/ping"), 4, &stop),
+        sample(&case, &sites, &Protocol::ALL, (BUSY_HOST, "/Protected"), 4, &stop),
     );
     let mut report = Report::default();
     for (name, samples, percent_min) in [("quiet site", quiet, 99), ("ping", ping, 100)] {
@@ -41,6 +46,7 @@ pub(super) async fn run(sites: Dialer, api: Dialer, stop: watch::Receiver<()>) -
 }
 
 async fn sample(
+    case: &Case,
     dialer: &Dialer,
     protocols: &[Protocol],
     (host, path): (&'static str, &'static str),
@@ -48,19 +54,20 @@ async fn sample(
     stop: &watch::Receiver<()>,
 ) -> Vec<Sample> {
     let mut requests = JoinSet::new();
+    let time_limit = case.scale(RESPONSE_TIMEOUT);
     while stop.has_changed().is_ok() {
         let protocol = protocols[requests.len() % protocols.len()];
         let dialer = dialer.clone();
         requests.spawn(async move {
             let started_at = Instant::now();
-            let status = match timeout(RESPONSE_TIMEOUT, dialer.get(protocol, host, path)).await {
+            let status = match timeout(time_limit, dialer.get(protocol, host, path)).await {
                 Ok(Ok(response)) => Ok(response.status().as_u16()),
                 Ok(Err(error)) => Err(format!("{protocol:?}: {error:#}")),
                 Err(_) => Err(format!("{protocol:?}: timeout")),
             };
             (status, started_at.elapsed())
         });
-        sleep(Duration::from_secs(1) / per_second).await;
+        sleep(case.scale(Duration::from_secs(1)) / per_second).await;
     }
     requests.join_all().await
 }

@@ -1,5 +1,6 @@
 //! The proxy of a case: its configuration and its container.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -14,26 +15,29 @@ use crate::namespaces;
 use crate::proxy_fixture::{ProxyFixture, START_TIMEOUT};
 
 pub(super) const BUSY_HOST: &str = "busy.example.org";
+pub(super) const INNOCENT_HOST: &str = "innocent.example.org";
 pub(super) const QUIET_HOST: &str = "quiet.example.org";
 
 pub(super) struct Site {
     pub(super) fixture: ProxyFixture,
     pub(super) busy_server: SocketAddr,
+    pub(super) innocent_server: SocketAddr,
     /// Also receives the mirrored requests.
     pub(super) quiet_server: SocketAddr,
 }
 
 /// Prepares this process's network namespace.
-pub(super) fn set_up_network() -> Result<()> {
+pub(super) fn set_up_network(case: &Case) -> Result<()> {
     namespaces::ensure_isolated()?;
-    // All namespaces share `tcp_mem`, which thousands of stalled transfers would use up.
     run_shell(
         "ip link set lo mtu 8000 up
-         cd /proc/sys/net/ipv4
-         echo 4096 32768 32768 > tcp_rmem
-         echo 4096 32768 32768 > tcp_wmem
-         echo 0 > tcp_max_tw_buckets",
+         echo 0 > /proc/sys/net/ipv4/tcp_max_tw_buckets",
     )?;
+    if !case.has_default_socket_buffers {
+        for name in ["tcp_rmem", "tcp_wmem"] {
+            fs::write(format!("/proc/sys/net/ipv4/{name}"), "4096 32768 32768")?;
+        }
+    }
     Ok(())
 }
 
@@ -75,7 +79,11 @@ impl Site {
         let mut routers = json!({
             "busy": {"rule": format!("Host(`{BUSY_HOST}`)"), "service": service},
             "quiet": {"rule": format!("Host(`{QUIET_HOST}`)"), "service": "quiet"},
+            "innocent": {"rule": format!("Host(`{INNOCENT_HOST}`)"), "service": "innocent"},
         });
+        if matches!(case.innocent, Some((Traffic::CompressedEvents, _))) {
+            routers["innocent"]["middlewares"] = json!(["compress"]);
+        }
         for (path, middleware) in [
             ("Compressed", "compress"),
             ("Buffered", "buffering"),
@@ -103,6 +111,7 @@ impl Site {
             "services": {
                 "busy": balancer(scheme, self.busy_server),
                 "quiet": balancer("http", self.quiet_server),
+                "innocent": balancer("http", self.innocent_server),
                 "mirror": balancer("http", self.quiet_server),
                 "mirrored": {"mirroring": {
                     "service": "busy", "mirrors": [{"name": "mirror", "percent": 100}],

@@ -154,6 +154,16 @@ pub(super) async fn drain(body: &mut Incoming) -> Result<()> {
     Ok(())
 }
 
+/// Reads at least `bytes` of a body, unless it ends earlier.
+pub(super) async fn skip(body: &mut Incoming, mut bytes: usize) -> Result<()> {
+    while bytes > 0
+        && let Some(chunk) = payload::next_chunk(body).await?
+    {
+        bytes = bytes.saturating_sub(chunk.len());
+    }
+    Ok(())
+}
+
 /// Returns up to 64 KiB of text.
 pub(super) fn text(kib: usize) -> &'static [u8] {
     payload::text_at(0, 0, kib << 10)

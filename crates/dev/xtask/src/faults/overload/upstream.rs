@@ -68,6 +68,8 @@ impl Upstream {
 
     async fn serve(self: Arc<Self>, socket: TcpStream, is_http2: bool) -> Result<()> {
         socket.set_nodelay(true)?;
+        // Otherwise each stalled download would queue megabytes on this side.
+        system::set_unsent_limit(&socket2::SockRef::from(&socket), 128 << 10)?;
         let socket = TokioIo::new(socket);
         let service = service_fn(|request| Arc::clone(&self).respond(request));
         if is_http2 {
