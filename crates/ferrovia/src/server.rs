@@ -81,6 +81,7 @@ impl ProxyServer {
         mut inherited: Option<InheritedState>,
     ) -> anyhow::Result<Self> {
         saturation::publish_initial_limit(&configuration);
+        saturation::start_table_trimmer()?;
         // The previous process has already caught up and run the hooks.
         let goes_on = inherited.as_ref().is_some_and(|it| !it.sockets.is_empty());
         let cluster_section = node::ActiveClusterSection::new(&configuration);

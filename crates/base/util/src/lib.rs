@@ -16,6 +16,7 @@ pub mod reload_room;
 pub mod rfc3339;
 mod set_associative;
 pub mod shell;
+pub mod table_budget;
 pub mod terminal;
 mod unix_time;
 pub mod url;

@@ -19,6 +19,13 @@ impl<E: Clone, const SETS: usize, const WAYS: usize> SetAssociativeTable<E, SETS
         self.sets[hash % SETS].load().as_deref()?.iter().find_map(read)
     }
 
+    /// Visits all entries, each with the index of its set.
+    pub fn for_each(&self, mut visit: impl FnMut(usize, &E)) {
+        for (index, set) in self.sets.iter().enumerate() {
+            set.load().iter().flat_map(|set| set.iter()).for_each(|entry| visit(index, entry));
+        }
+    }
+
     /// Atomically removes a set's obsolete entries and adds `new`. Allocates a copy of the set.
     pub fn replace(&self, hash: usize, is_obsolete: impl Fn(&E) -> bool, new: Option<E>) {
         self.sets[hash % SETS].rcu(|set| {

@@ -5,9 +5,11 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use crate::rate_limit_usage::RateLimitUsageReport;
+use util::table_budget::list_capacity;
 
-/// About 10 MB.
+use crate::rate_limit_usage::{REPORT_BYTES, RateLimitUsageReport};
+
+/// About 20 MB.
 const ENTRIES_MAX: usize = 100_000;
 const RETENTION: Duration = Duration::from_secs(60);
 
@@ -31,7 +33,7 @@ impl DeferredSticks {
         let known = std::cell::LazyCell::new(known);
         for report in reports.iter().filter(|report| is_stick_entry(report)) {
             let server = (report.limit.clone(), report.passed);
-            if self.count < ENTRIES_MAX && !known.contains(&server) {
+            if self.count < list_capacity(ENTRIES_MAX, REPORT_BYTES) && !known.contains(&server) {
                 self.by_server.entry(server).or_insert((now, Vec::new())).1.push(report.clone());
                 self.count += 1;
             }

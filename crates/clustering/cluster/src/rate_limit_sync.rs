@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 
 use replication::ReplicatedStore;
 use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
+use util::table_budget::list_capacity;
 
 use crate::deferred_sticks::DeferredSticks;
 use crate::legacy::revocations::LegacyRevocations;
 use crate::membership::PROTOCOL_VERSION;
-use crate::rate_limit_usage::RateLimitUsageReport;
+use crate::rate_limit_usage::{REPORT_BYTES, RateLimitUsageReport};
 
 /// The rate limit counters of this node.
 pub trait RateLimitCounters: Send + Sync {
@@ -94,7 +95,7 @@ impl CountExchange {
 
     fn enqueue(&self, counts: &[RateLimitUsageReport], source_node: &str) {
         for (name, queue) in self.lock_queues().iter_mut() {
-            if name != source_node && queue.len() < QUEUE_MAX {
+            if name != source_node && queue.len() < list_capacity(QUEUE_MAX, REPORT_BYTES) {
                 queue.extend_from_slice(counts);
             }
         }
@@ -151,7 +152,7 @@ impl CountBatches {
     /// Waits for the next batch. Cancel safe.
     pub(crate) async fn next(&mut self) -> Vec<RateLimitUsageReport> {
         loop {
-            while self.pending_reports.len() < PENDING_REPORTS_MAX {
+            while self.pending_reports.len() < list_capacity(PENDING_REPORTS_MAX, REPORT_BYTES) {
                 match self.receiver.try_recv() {
                     Ok(counts) => self.pending_reports.extend(counts),
                     Err(TryRecvError::Lagged(_)) => {}
@@ -180,7 +181,7 @@ impl CountBatches {
 
 /// Maximum counts per batch: about 100 kB, or half a second at 2 Mbit/s.
 pub(crate) const BATCH_MAX: usize = 1000;
-/// About 10 MB per node.
+/// About 20 MB per node.
 const PENDING_REPORTS_MAX: usize = 100_000;
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 /// Channel capacity. A slow node loses the batches beyond it.

@@ -13,3 +13,6 @@ pub struct RateLimitUsageReport {
     #[serde(default)]
     pub node: String,
 }
+
+/// The memory of a typical report, with its strings.
+pub(crate) const REPORT_BYTES: usize = 192;

@@ -1,6 +1,7 @@
 //! The kinds of records, by key prefix: how they merge, who gets them, and their limits.
 
 use serde_json::Value;
+use util::table_budget::list_capacity;
 
 /// Node drains, by node name.
 pub const DRAINS_PREFIX: &str = "nodes/";
@@ -56,10 +57,12 @@ pub(crate) struct Retention {
     /// How long a record outlives its expiry, for nodes whose clocks differ.
     pub(crate) grace_seconds: u64,
     /// Writes that would add a record beyond these limits are refused.
-    pub(crate) count_max: usize,
+    pub(crate) count_max: fn() -> usize,
     pub(crate) bytes_max: usize,
 }
 
+/// The memory of a ban, with its copy for `cluster.store`.
+const BAN_BYTES: usize = 256;
 const SECONDS_PER_HOUR: u64 = 3600;
 const DEFAULT_KIND: Kind = Kind {
     prefix: "",
@@ -93,19 +96,23 @@ pub(crate) static KINDS: [Kind; KIND_COUNT] = [
         "session revocations",
         Retention {
             grace_seconds: 24 * SECONDS_PER_HOUR,
-            count_max: 1_000_000,
+            count_max: || 1_000_000,
             bytes_max: 128 << 20,
         },
     ),
     expiring_kind(
         BANS_PREFIX,
         "bans",
-        Retention { grace_seconds: SECONDS_PER_HOUR, count_max: 50_000, bytes_max: 16 << 20 },
+        Retention {
+            grace_seconds: SECONDS_PER_HOUR,
+            count_max: || list_capacity(50_000, BAN_BYTES),
+            bytes_max: 16 << 20,
+        },
     ),
     expiring_kind(
         PURGES_PREFIX,
         "cache purges",
-        Retention { grace_seconds: SECONDS_PER_HOUR, count_max: 100_000, bytes_max: 32 << 20 },
+        Retention { grace_seconds: SECONDS_PER_HOUR, count_max: || 100_000, bytes_max: 32 << 20 },
     ),
     Kind { prefix: DRAINS_PREFIX, rank: |value| u64::from(!value.is_null()), ..CAUSAL_KIND },
     Kind { prefix: OVERRIDES_PREFIX, rank: override_rank, ..CAUSAL_KIND },

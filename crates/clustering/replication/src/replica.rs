@@ -226,7 +226,7 @@ impl Replica {
     pub(crate) fn would_exceed_quota(&self, key: &str) -> bool {
         let (count, bytes) = self.usage_by_kind[kinds::kind_index(key)];
         kind_of(key).retention.is_some_and(|limits| {
-            bytes >= limits.bytes_max || count >= limits.count_max && self.entry(key).is_none()
+            bytes >= limits.bytes_max || count >= (limits.count_max)() && self.entry(key).is_none()
         })
     }
 

@@ -1,7 +1,7 @@
 //! A stick table that maps client IPs to their last server. hot path
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::CoarseInstant;
@@ -27,11 +27,19 @@ impl EvictionPolicy<IpAddr> for PendingRetention {
 }
 
 /// Retention policy that evicts the least recently seen client.
-struct LruRetention;
+#[derive(Default)]
+struct LruRetention {
+    /// Clients last seen up to this second had expired when the newest client arrived.
+    expired_second: AtomicU64,
+}
 
 impl EvictionPolicy<IpAddr> for LruRetention {
     fn eviction_cost(&self, _: &IpAddr, value: u64) -> Option<u64> {
         Some(value >> SERVER_ID_BITS)
+    }
+
+    fn expired_cost(&self) -> u64 {
+        self.expired_second.load(Ordering::Relaxed)
     }
 }
 
@@ -44,7 +52,7 @@ impl StickTable {
     pub fn new(capacity: usize, ttl: Duration) -> Self {
         // Sets fill unevenly; 50% spare capacity prevents early eviction.
         Self {
-            clients: CounterTable::new(capacity.saturating_mul(2), LruRetention),
+            clients: CounterTable::new(capacity.saturating_mul(2), LruRetention::default()),
             capacity,
             ttl,
             pending_updates: CounterTable::new(REPLICATED_ENTRIES_MAX, PendingRetention),
@@ -72,6 +80,10 @@ impl StickTable {
         // Replicate periodically, so that active clients do not expire on other nodes.
         let refresh_interval = (self.ttl.as_secs() / 4).max(1);
         self.clients.update(&client, |previous| {
+            if previous == 0 {
+                let second = to_seconds(now).saturating_sub(self.ttl.as_secs()).saturating_sub(1);
+                self.clients.eviction_policy().expired_second.store(second, Ordering::Relaxed);
+            }
             needs_replication = previous as u32 != server
                 || (previous >> SERVER_ID_BITS) / refresh_interval
                     != to_seconds(now) / refresh_interval;

@@ -25,6 +25,7 @@ mod check_findings;
 mod check_input_files;
 mod cli;
 mod client_revocation;
+mod client_tables;
 mod cluster;
 mod cluster_store;
 mod cluster_store_faults;

@@ -19,6 +19,7 @@ mod control_runtime;
 pub mod cookies;
 mod document_cache;
 mod form_encoding;
+mod heap_size;
 pub mod hmac_signature;
 mod issuer_names;
 mod jwks_verifier;
@@ -44,6 +45,7 @@ pub use self::document_cache::{
     DocumentRefreshOutcome, RetryingClient,
 };
 pub use self::form_encoding::{encode_form, find_parameter, without_parameter};
+pub use self::heap_size::HeapSize;
 pub use self::issuer_names::IssuerNames;
 pub use self::jwks_verifier::{
     JwksSource, TokenVerifier, VerifyError, jwks_source_from_issuer, jwks_source_from_url,

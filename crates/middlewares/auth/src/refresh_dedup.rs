@@ -4,15 +4,18 @@
 //! When its tokens expire, a browser sends many concurrent requests with the same refresh token.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
+use util::table_budget::{BudgetedTable, ClientTable};
 
-use crate::{TokenHash, hash_parts};
+use crate::{HeapSize, TokenHash, hash_parts};
 
 /// Cache of refresh results, keyed by refresh token. Used only on the control plane's threads.
-pub(crate) struct RefreshDeduplicator<A>(Mutex<Flights<A>>);
+pub(crate) struct RefreshDeduplicator<A>(BudgetedTable<LockedFlights<A>>);
+
+struct LockedFlights<A>(Mutex<Flights<A>>);
 
 struct Flights<A> {
     by_token: HashMap<TokenHash, Flight<A>>,
@@ -32,14 +35,19 @@ type ResultReceiver<A> = watch::Receiver<Option<(A, Instant)>>;
 /// disconnected before receiving the new token may return much later.
 pub(crate) const RESULT_TTL: Duration = Duration::from_secs(3600);
 const FLIGHTS_MAX: usize = 20_000;
+/// A result stays this long even if memory is short, for the browser's concurrent requests.
+const RESULT_TTL_MIN: Duration = Duration::from_secs(60);
+/// A channel, and an entry in the map and in the queue.
+const FLIGHT_BYTES: usize = 640;
 
-impl<A> Default for RefreshDeduplicator<A> {
+impl<A: HeapSize> Default for RefreshDeduplicator<A> {
     fn default() -> Self {
-        Self(Mutex::new(Flights { by_token: HashMap::new(), insertion_order: VecDeque::new() }))
+        let flights = Flights { by_token: HashMap::new(), insertion_order: VecDeque::new() };
+        Self(BudgetedTable::new(LockedFlights(Mutex::new(flights))))
     }
 }
 
-impl<A: Clone + Send + Sync + 'static> RefreshDeduplicator<A> {
+impl<A: Clone + HeapSize> RefreshDeduplicator<A> {
     /// Returns the result for a token. Only the first caller runs `refresh`, which also returns the
     /// result's TTL.
     pub(crate) async fn get_or_refresh(
@@ -49,7 +57,7 @@ impl<A: Clone + Send + Sync + 'static> RefreshDeduplicator<A> {
     ) -> Option<A> {
         let tag = hash_parts(&[token.as_bytes()]);
         let answered = {
-            let mut flights = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut flights = self.0.lock();
             match flights.by_token.get(&tag).filter(|flight| flight.is_reusable()) {
                 Some(flight) => Err(flight.result_receiver.clone()),
                 None => {
@@ -63,6 +71,7 @@ impl<A: Clone + Send + Sync + 'static> RefreshDeduplicator<A> {
             Ok(sender) => {
                 let (answer, life) = refresh.await;
                 sender.send_replace(Some((answer.clone(), Instant::now() + life)));
+                self.0.record_growth(FLIGHT_BYTES + answer.heap_bytes());
                 Some(answer)
             }
             Err(mut answered) => {
@@ -73,25 +82,63 @@ impl<A: Clone + Send + Sync + 'static> RefreshDeduplicator<A> {
     }
 }
 
-impl<A> Flights<A> {
+impl<A> LockedFlights<A> {
+    fn lock(&self) -> MutexGuard<'_, Flights<A>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<A: HeapSize> ClientTable for LockedFlights<A> {
+    fn used_bytes(&self) -> usize {
+        self.lock().by_token.values().map(Flight::used_bytes).sum()
+    }
+
+    fn remove_expired(&self) {
+        self.lock().by_token.retain(|_, flight| flight.is_reusable());
+    }
+
+    fn shrink_to(&self, bytes: usize) {
+        let excess_bytes = self.used_bytes().saturating_sub(bytes);
+        self.lock().free(excess_bytes, Instant::now());
+    }
+}
+
+impl<A: HeapSize> Flights<A> {
     /// Inserts an entry. Evicts expired entries, and the oldest if the cache is full.
     fn insert(&mut self, tag: TokenHash, result_receiver: ResultReceiver<A>, now: Instant) {
-        while let Some((began, oldest)) = self.insertion_order.front().copied()
+        while let Some((began, _)) = self.insertion_order.front().copied()
             && (now.saturating_duration_since(began) >= RESULT_TTL
                 || self.insertion_order.len() >= FLIGHTS_MAX)
         {
-            self.insertion_order.pop_front();
-            // A newer entry may have replaced this one.
-            if self.by_token.get(&oldest).is_some_and(|flight| flight.started_at == began) {
-                self.by_token.remove(&oldest);
-            }
+            self.remove_oldest();
         }
         self.by_token.insert(tag, Flight { started_at: now, result_receiver });
         self.insertion_order.push_back((now, tag));
     }
+
+    fn free(&mut self, mut bytes: usize, now: Instant) {
+        while bytes > 0
+            && self.insertion_order.front().is_some_and(|(began, _)| *began + RESULT_TTL_MIN <= now)
+        {
+            bytes =
+                bytes.saturating_sub(self.remove_oldest().as_ref().map_or(0, Flight::used_bytes));
+        }
+    }
+
+    fn remove_oldest(&mut self) -> Option<Flight<A>> {
+        let (began, oldest) = self.insertion_order.pop_front()?;
+        // A newer entry may have replaced this one.
+        self.by_token.get(&oldest).filter(|flight| flight.started_at == began)?;
+        self.by_token.remove(&oldest)
+    }
 }
 
-impl<A> Flight<A> {
+impl<A: HeapSize> Flight<A> {
+    fn used_bytes(&self) -> usize {
+        let result = self.result_receiver.borrow();
+        FLIGHT_BYTES + result.as_ref().map_or(0, |(result, _)| result.heap_bytes())
+    }
+
     fn is_reusable(&self) -> bool {
         match &*self.result_receiver.borrow() {
             Some((_, end)) => Instant::now() < *end,
@@ -119,6 +166,9 @@ mod tests {
         }
         assert_eq!(flights.by_token.len(), FLIGHTS_MAX);
         assert!(!flights.by_token.contains_key(&token(0)));
+        flights.free(usize::MAX, began);
+        flights.free(10 * FLIGHT_BYTES, began + RESULT_TTL_MIN);
+        assert_eq!(flights.by_token.len(), FLIGHTS_MAX - 10);
         flights.insert(token(0), answer.clone(), began + RESULT_TTL);
         assert_eq!((flights.by_token.len(), flights.insertion_order.len()), (1, 1));
     }

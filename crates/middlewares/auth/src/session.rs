@@ -42,6 +42,17 @@ pub struct UserSession {
     pub confirmed_at: Option<u64>,
 }
 
+impl crate::HeapSize for UserSession {
+    fn heap_bytes(&self) -> usize {
+        self.claims.heap_bytes()
+            + self.refreshable_claims.heap_bytes()
+            + self.scopes.heap_bytes()
+            + self.id_token.heap_bytes()
+            + self.access_token.heap_bytes()
+            + self.refresh_token.heap_bytes()
+    }
+}
+
 /// Serialization version. Sessions with another version are rejected, and their users log in again.
 const FORMAT_VERSION: u64 = 1;
 

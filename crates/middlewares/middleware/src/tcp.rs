@@ -76,12 +76,10 @@ impl Gate {
             let burst = u64::try_from(limit.burst).unwrap_or(1).max(1);
             let bucket =
                 (average > 0).then(|| TokenBucket::new(average, limit.period.as_std(), burst));
-            let full_at_by_client = CounterTable::new(CLIENTS_MAX, EvictFullestFirst);
-            return Ok(Self(Kind::RateLimit {
-                bucket,
-                started_at: Instant::now(),
-                full_at_by_client,
-            }));
+            let started_at = Instant::now();
+            let eviction_policy = EvictFullestFirst::for_bucket(bucket, started_at);
+            let full_at_by_client = CounterTable::new(CLIENTS_MAX, eviction_policy);
+            return Ok(Self(Kind::RateLimit { bucket, started_at, full_at_by_client }));
         }
         if let Some(limit) = bandwidth_limit {
             return Ok(Self(Kind::BandwidthLimit(TcpBandwidthLimiter::new(limit)?)));

@@ -1,6 +1,7 @@
 //! Temporary bans for clients with too many offending requests.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -37,11 +38,30 @@ impl BanList for BanTable {
     }
 }
 
-struct EvictBansLast;
+/// Eviction policy: expired entries, then the lowest counts, and then the bans that end soonest.
+struct EvictBansLast {
+    started_at: Instant,
+    /// The time of the last sweep or offense. Reading the clock for each entry would be slow.
+    now_millis: AtomicU64,
+    window_millis: AtomicU64,
+}
 
 impl EvictionPolicy<IpAddr> for EvictBansLast {
+    const BAN_COST: Option<u64> = Some(1 << 63);
+
     fn eviction_cost(&self, _address: &IpAddr, number: u64) -> Option<u64> {
-        Some((number & 1) << 63 | number >> 1)
+        let (time, count) = (number >> 20, number >> 1 & COUNT_MAX);
+        let window = self.window_millis.load(Ordering::Relaxed);
+        let (end, cost) = match number & 1 {
+            1 => (time, 1 << 63 | time),
+            _ => (time.saturating_add(window), count << 44 | time),
+        };
+        Some(if end > self.now_millis.load(Ordering::Relaxed) { cost } else { 0 })
+    }
+
+    fn expired_cost(&self) -> u64 {
+        self.now_millis.fetch_max(self.started_at.elapsed().as_millis() as u64, Ordering::Relaxed);
+        0
     }
 }
 
@@ -64,7 +84,8 @@ impl BanTable {
     }
 
     fn new(started_at: Instant) -> Self {
-        let state_by_client = CounterTable::new(CLIENTS_MAX, EvictBansLast);
+        let policy = EvictBansLast { started_at, now_millis: 0.into(), window_millis: 0.into() };
+        let state_by_client = CounterTable::new(CLIENTS_MAX, policy);
         Self { started_at, state_by_client, listener: OnceLock::new() }
     }
 
@@ -105,6 +126,9 @@ impl BanTable {
             (self.elapsed_millis(now), self.deadline_millis(now, policy.ban_duration));
         let count_for = u64::try_from(policy.window.as_millis()).unwrap_or(u64::MAX);
         let max = u64::try_from(policy.max_offenses).unwrap_or(0).clamp(1, COUNT_MAX);
+        let eviction_policy = self.state_by_client.eviction_policy();
+        eviction_policy.now_millis.store(time, Ordering::Relaxed);
+        eviction_policy.window_millis.store(count_for, Ordering::Relaxed);
         let (mut is_banned, mut is_new) = (false, false);
         self.state_by_client.update(&client, |number| {
             let (since, count) = (number >> 20, number >> 1 & COUNT_MAX);
@@ -168,5 +192,24 @@ mod tests {
         assert!(!offenders.record_offense(client, at(74), &policy));
         offenders.ban(client, at(80), Duration::from_secs(u64::MAX));
         assert!(offenders.is_banned(client, at(1_000_000)));
+    }
+
+    #[test]
+    fn expired_entries_are_evicted_first_then_low_counts_then_bans() {
+        let began = Instant::now();
+        let (table, minute) = (BanTable::new(began), Duration::from_secs(60));
+        let policy = BanPolicy { max_offenses: 3, window: minute, ban_duration: minute };
+        let client = |second: u8| IpAddr::from([203, 0, 113, second]);
+        let offenses = [(0, 3), (1, 2), (100, 3), (101, 2), (102, 1)];
+        for (second, count) in offenses {
+            let now = began + Duration::from_secs(second.into());
+            (0..count).for_each(|_| _ = table.record_offense(client(second), now, &policy));
+        }
+        let states = &table.state_by_client;
+        let [old_ban, old_count, ban, twice, once] = offenses.map(|(second, _)| {
+            states.eviction_policy().eviction_cost(&client(second), states.get(&client(second)))
+        });
+        assert_eq!([old_ban, old_count], [Some(0); 2]);
+        assert!([Some(1), once, twice, EvictBansLast::BAN_COST, ban].is_sorted());
     }
 }

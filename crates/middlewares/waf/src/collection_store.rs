@@ -47,6 +47,21 @@ pub(crate) enum VariableChange<'a> {
     Expire(SystemTime),
 }
 
+impl CollectionStore {
+    pub fn used_bytes(&self) -> usize {
+        self.0.iter().map(|collection| collection.used_bytes).sum()
+    }
+
+    /// Evicts the least recently used variable of the largest collection.
+    pub fn evict_one(&mut self) {
+        if let Some(largest) = self.0.iter_mut().max_by_key(|collection| collection.used_bytes)
+            && let Some((_, oldest)) = largest.lru_order.pop_first()
+        {
+            largest.remove(&oldest);
+        }
+    }
+}
+
 impl RecordKey {
     /// Keys are case-insensitive, as in ModSecurity 3.
     pub(crate) fn new(application: &str, key: &[u8]) -> RecordKey {
@@ -180,5 +195,17 @@ mod tests {
     fn a_full_collection_evicts_the_least_recently_used() {
         assert_eq!(flood(VARIABLES_MAX + 2000, b"1"), VARIABLES_MAX);
         assert!((3900..BYTES_MAX / 8000).contains(&flood(6000, &[b'x'; 8000])));
+    }
+
+    #[test]
+    fn store_evicts_from_its_largest_collection() {
+        let (mut store, record) = (CollectionStore::default(), RecordKey::default());
+        let (now, variables) = (SystemTime::UNIX_EPOCH, [(0, b"a"), (1, b"b"), (1, b"c")]);
+        for (index, name) in variables {
+            store.0[index].apply_change(&record, name, &VariableChange::Add(1), now);
+        }
+        store.evict_one();
+        let kept = variables.map(|(index, name)| store.0[index].read(&record, name, now).is_some());
+        assert_eq!(kept, [true, false, true]);
     }
 }

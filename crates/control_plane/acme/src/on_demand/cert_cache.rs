@@ -9,6 +9,7 @@ use tls::{Certificate, OnDemandLookupOutcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use util::table_budget::list_capacity;
 use util::unix_seconds;
 
 use super::cluster_sync::OnDemandEvent;
@@ -67,7 +68,7 @@ impl OnDemandCache {
         let (commands, wished) = mpsc::unbounded_channel();
         let state = State {
             certificates: LruMap::new(CERTIFICATES_MAX),
-            negative_cache: LruMap::new(DENIALS_MAX),
+            negative_cache: LruMap::new(list_capacity(DENIALS_MAX, DENIAL_BYTES)),
             waiters: HashMap::new(),
             waiters_by_network: HashMap::new(),
             waiter_count: 0,
@@ -310,6 +311,8 @@ pub(super) fn is_expired(certificate: &Certificate) -> bool {
 
 const CERTIFICATES_MAX: usize = 10_000;
 const DENIALS_MAX: usize = 100_000;
+/// The memory of a denial with a long hostname.
+const DENIAL_BYTES: usize = 320;
 /// Maximum number of waiting handshakes.
 const WAITERS_MAX: usize = 1000;
 /// Maximum number of domains that one client network may wait for.

@@ -1,5 +1,6 @@
 use std::sync::Barrier;
-use std::sync::atomic::AtomicUsize;
+
+use util::table_budget::ClientTable;
 
 use super::*;
 
@@ -7,6 +8,8 @@ use super::*;
 struct Lowest;
 
 impl EvictionPolicy<u64> for Lowest {
+    const BAN_COST: Option<u64> = Some(1_000_000);
+
     fn eviction_cost(&self, _key: &u64, number: u64) -> Option<u64> {
         Some(number)
     }
@@ -114,5 +117,45 @@ fn concurrent_updates_count_exactly_during_eviction() {
     assert_eq!(counted.into_inner(), KEYS * COUNTS);
     let entries = table.entries();
     assert!(entries.iter().all(|(_, number)| *number == COUNTS), "{entries:?}");
-    assert!(entries.len() <= 1024 && table.eviction_policy.0.load(Ordering::Relaxed) >= 1976);
+    assert!(entries.len() <= 1024 && table.eviction_policy().0.load(Ordering::Relaxed) >= 1976);
+}
+
+#[test]
+fn shrinking_keeps_the_highest_counters_and_frees_pages() {
+    let table = CounterTable::new(100_000, Lowest);
+    (0..5000).for_each(|key| add(&table, key, key / 1000 + 1));
+    (5000..5050).for_each(|key| add(&table, key, 1_000_000));
+    let half = table.storage.used_bytes() / 2;
+    table.storage.shrink_to(half);
+    assert!(table.storage.used_bytes().abs_diff(half) < half / 10);
+    assert!((4000..5000).all(|key| table.get(&key) == 5));
+    assert!((0..2000).all(|key| table.get(&key) == 0));
+
+    table.storage.shrink_to(table.storage.ban_bytes());
+    assert!((5000..5050).all(|key| table.get(&key) == 1_000_000));
+
+    table.storage.shrink_to(0);
+    assert_eq!(table.get(&5000), 0);
+    assert!(table.storage.pages.iter().all(|page| page.load().is_none()));
+}
+
+#[test]
+fn concurrent_trimming_loses_no_entry_in_use() {
+    let table = CounterTable::new(1024, Nothing);
+    let count = |key| {
+        for _ in 0..20_000 {
+            let entry = table.update(&key, |count| Some(count + 1)).expect("a count");
+            assert_eq!(table.get(&key), 1);
+            entry.decrement();
+        }
+    };
+    std::thread::scope(|scope| {
+        let workers = [1, 2].map(|key| scope.spawn(move || count(key)));
+        while !workers.iter().all(|worker| worker.is_finished()) {
+            table.storage.remove_expired();
+            table.storage.shrink_to(0);
+        }
+    });
+    table.storage.remove_expired();
+    assert!(table.storage.pages[0].load().is_none());
 }

@@ -19,6 +19,12 @@ pub struct LdapUser {
     pub entry: LdapEntry,
 }
 
+impl crate::HeapSize for LdapUser {
+    fn heap_bytes(&self) -> usize {
+        self.username.heap_bytes() + self.entry.dn.heap_bytes() + self.entry.attributes.heap_bytes()
+    }
+}
+
 pub(super) struct Login<'a> {
     pub(super) settings: &'a LdapSettings,
     pub(super) server: &'a Server,

@@ -59,6 +59,16 @@ pub struct TokenSet {
     pub expires_in: Option<u64>,
 }
 
+impl crate::HeapSize for TokenSet {
+    fn heap_bytes(&self) -> usize {
+        self.claims.heap_bytes()
+            + self.refreshable_claims.heap_bytes()
+            + self.id_token.heap_bytes()
+            + self.access_token.heap_bytes()
+            + self.refresh_token.heap_bytes()
+    }
+}
+
 /// Error from a token request. Never contains secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenRequestError {

@@ -36,11 +36,13 @@ enum BucketState {
 impl BucketTable {
     /// Creates a table of full buckets. The rate must be positive.
     pub(super) fn new(bytes_per_second: u64, burst_bytes: u64) -> Arc<Self> {
+        let started_at = Instant::now();
+        let clock = move || started_at.elapsed().as_nanos() as u64;
         Arc::new(Self {
             bytes_per_second,
             capacity: refill_time(burst_bytes, bytes_per_second).max(CAPACITY_MIN),
-            started_at: Instant::now(),
-            full_at_by_source: CounterTable::new(SOURCES_MAX, EvictFullestFirst),
+            started_at,
+            full_at_by_source: CounterTable::new(SOURCES_MAX, EvictFullestFirst::new(clock)),
         })
     }
 

@@ -48,12 +48,16 @@ enum Verification {
     Unverified,
 }
 
+impl auth::HeapSize for Verification {}
+
 /// Times are Unix time in seconds.
 #[derive(Clone, Copy)]
 struct NetworkBackoff {
     next_lookup_at: u64,
     expires_at: u64,
 }
+
+impl auth::HeapSize for NetworkBackoff {}
 
 type Words = &'static [&'static str];
 

@@ -43,14 +43,20 @@ pub(crate) struct LocalRateLimiter {
     /// Time at which each source's bucket is full again.
     full_at_by_source: CounterTable<SourceKey, EvictFullestFirst>,
     /// Allowed requests not yet reported to other nodes.
-    unreplicated_counts: CounterTable<SourceKey, EvictFullestFirst>,
+    unreplicated_counts: CounterTable<SourceKey, EvictLowestFirst>,
     /// Whether there are other nodes.
     has_peers: AtomicBool,
     report_logger: Option<ReportOnlyLogger>,
 }
 
 /// Eviction policy: the bucket that refills soonest first.
-pub(crate) struct EvictFullestFirst;
+pub(crate) struct EvictFullestFirst {
+    /// Returns the current time, in the unit of the table's values.
+    clock: Box<dyn Fn() -> u64 + Send + Sync>,
+}
+
+/// Eviction policy: the lowest count first.
+struct EvictLowestFirst;
 
 /// Table capacity, about 12 MiB. It holds the 65,536 sources that Traefik tracks even if they hash
 /// unevenly.
@@ -110,11 +116,13 @@ impl RateLimit {
 impl LocalRateLimiter {
     pub(crate) fn new(limit: Arc<RateLimit>) -> Self {
         let report_logger = limit.report_only_name.as_ref().map(ReportOnlyLogger::new);
+        let started_at = Instant::now();
+        let eviction_policy = EvictFullestFirst::for_bucket(limit.bucket, started_at);
         Self {
             limit,
-            started_at: Instant::now(),
-            full_at_by_source: CounterTable::new(SOURCES_MAX, EvictFullestFirst),
-            unreplicated_counts: CounterTable::new(SOURCES_MAX, EvictFullestFirst),
+            started_at,
+            full_at_by_source: CounterTable::new(SOURCES_MAX, eviction_policy),
+            unreplicated_counts: CounterTable::new(SOURCES_MAX, EvictLowestFirst),
             has_peers: AtomicBool::new(false),
             report_logger,
         }
@@ -178,9 +186,29 @@ impl HandoverState for LocalRateLimiter {
     }
 }
 
+impl EvictFullestFirst {
+    pub(crate) fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { clock: Box::new(clock) }
+    }
+
+    pub(crate) fn for_bucket(bucket: Option<TokenBucket>, started_at: Instant) -> Self {
+        Self::new(move || bucket.map_or(0, |bucket| bucket.duration_to_ticks(started_at.elapsed())))
+    }
+}
+
 impl<K> EvictionPolicy<K> for EvictFullestFirst {
     fn eviction_cost(&self, _source: &K, full_at: u64) -> Option<u64> {
         Some(full_at)
+    }
+
+    fn expired_cost(&self) -> u64 {
+        (self.clock)()
+    }
+}
+
+impl EvictionPolicy<SourceKey> for EvictLowestFirst {
+    fn eviction_cost(&self, _source: &SourceKey, count: u64) -> Option<u64> {
+        Some(count)
     }
 }
 

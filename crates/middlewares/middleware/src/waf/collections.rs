@@ -1,26 +1,52 @@
 //! The persistent collections that the WAF middlewares of a process share.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use exchange::{MiddlewareBuildContext, SharedMiddlewareState};
+use util::table_budget::{BudgetedTable, ClientTable};
 use waf::{CollectionStore, SharedCollections};
 
 /// Returns the store, which outlives reloads. Only rules that use a collection take its lock.
 pub(super) fn shared_store(
     context: &mut dyn MiddlewareBuildContext,
 ) -> Result<Arc<dyn SharedCollections>, String> {
-    let store: Arc<LockedStore> =
-        context.get_or_create_state("waf-collections", || Ok(LockedStore::default()))?;
+    let store: Arc<SharedStore> =
+        context.get_or_create_state("waf-collections", || Ok(SharedStore::default()))?;
     Ok(store)
 }
 
 #[derive(Default)]
+struct SharedStore(BudgetedTable<LockedStore>);
+
+#[derive(Default)]
 struct LockedStore(Mutex<CollectionStore>);
 
-impl SharedMiddlewareState for LockedStore {}
+impl SharedMiddlewareState for SharedStore {}
 
-impl SharedCollections for LockedStore {
+impl SharedCollections for SharedStore {
     fn with_store(&self, action: &mut dyn FnMut(&mut CollectionStore)) {
-        action(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut store = self.0.lock();
+        let bytes_before = store.used_bytes();
+        action(&mut store);
+        self.0.record_growth(store.used_bytes().saturating_sub(bytes_before));
+    }
+}
+
+impl LockedStore {
+    fn lock(&self) -> MutexGuard<'_, CollectionStore> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ClientTable for LockedStore {
+    fn used_bytes(&self) -> usize {
+        self.lock().used_bytes()
+    }
+
+    fn shrink_to(&self, bytes: usize) {
+        // Requests can take the lock between two evictions.
+        while self.used_bytes() > bytes {
+            self.lock().evict_one();
+        }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use foldhash::{HashMap, HashMapExt};
 use header_list::HeaderList;
+use util::table_budget::list_capacity;
 
 use crate::metrics::labels::{MethodLabel, ProtocolLabel};
 use crate::metrics::registry::{MetricsRegistry, MetricsSettings};
@@ -274,7 +275,10 @@ impl MetricsRecorder {
             self.key_buffer.extend_from_slice(field);
         }
         let is_known = self.objects[index].by_header_values.contains_key(&*self.key_buffer);
-        let is_other = !is_known && self.header_series_count >= registry.settings().series_max / 2;
+        let is_other = !is_known && {
+            let capacity = list_capacity(usize::MAX, HEADER_SERIES_BYTES) as u64;
+            self.header_series_count >= capacity.min(registry.settings().series_max / 2)
+        };
         if is_other {
             // Clients control the values, so they must not exhaust the series budget of other
             // metrics.
@@ -465,5 +469,7 @@ const POINTERS_PER_NAME: usize = 4;
 const EXTRA_POINTERS_MAX: usize = 64;
 /// Maximum bytes of a header value used as a label. The length fits in one byte.
 const HEADER_VALUE_BYTES_MAX: usize = 200;
+/// The memory of a typical series with header labels.
+const HEADER_SERIES_BYTES: usize = 512;
 /// Label value for header values beyond the series limit.
 const OVERFLOW_LABEL: &str = "other";

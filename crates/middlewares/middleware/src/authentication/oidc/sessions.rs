@@ -43,6 +43,12 @@ struct DecryptedSession {
     revocation_keys: RevocationKeys,
 }
 
+impl auth::HeapSize for DecryptedSession {
+    fn heap_bytes(&self) -> usize {
+        self.session.heap_bytes() + size_of_val(self.revocation_keys.as_slice())
+    }
+}
+
 /// A session's revocation keys, each with the revocation that the session saw at login.
 type RevocationKeys = Vec<(RevocationKey, Option<u64>)>;
 
