@@ -41,7 +41,6 @@ mod on_demand;
 mod order;
 mod order_store;
 mod provider;
-mod punycode;
 mod renewal_info;
 mod replication;
 mod required_domains;

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use config::dynamic::TlsDomain;
 use config::static_config::Acme;
-use routing::compile::{ObjectStatus, RuntimeStatus};
+use routing::compile::{CertificateRequest, RuntimeStatus};
+use routing::punycode;
 
-use crate::punycode;
 use crate::x509_and_csr::covers;
 
 /// The domains of one requested certificate, the main one first.
@@ -26,7 +25,7 @@ pub(crate) fn for_resolver(
     settings: &Acme,
 ) -> Vec<Result<RequestedDomains, String>> {
     let has_dns = settings.dns_challenge.is_some();
-    let wanted = unvalidated(runtime, resolver).into_iter().filter_map(|request| {
+    let wanted = unvalidated(runtime, |it| it == resolver).into_iter().filter_map(|request| {
         let RequestedDomains { mut names, requester: by } = request;
         if settings.on_demand.is_some() && !has_dns {
             // With on-demand TLS, each subdomain gets a certificate at its first handshake.
@@ -45,49 +44,16 @@ pub(crate) fn for_resolver(
     wanted.collect()
 }
 
-/// Returns the normalized domains that routers request from a resolver of any kind.
-pub(crate) fn unvalidated(runtime: &RuntimeStatus, resolver: &str) -> Vec<RequestedDomains> {
-    let mut all = Vec::new();
-    for (router, info) in &runtime.routers {
-        let Some(tls) = info.router.tls.as_ref().filter(|tls| tls.cert_resolver == resolver) else {
-            continue;
-        };
-        if info.status == ObjectStatus::Disabled {
-            continue;
-        }
-        let by = format!("router {router:?}");
-        if tls.domains.is_empty() {
-            let hosts = info.rule.as_ref().map(|rule| rule.certificate_names());
-            all.push((hosts.unwrap_or_default(), by));
-        } else {
-            all.extend(tls.domains.iter().map(|domain| (main_and_sans(domain), by.clone())));
-        }
-    }
-    for (router, info) in &runtime.tcp_routers {
-        let tls = info.settings.tls.as_ref().filter(|tls| !tls.passthrough);
-        let Some(tls) = tls.filter(|tls| tls.cert_resolver == resolver) else { continue };
-        if info.status == ObjectStatus::Disabled {
-            continue;
-        }
-        let by = format!("TCP router {router:?}");
-        if tls.domains.is_empty() {
-            all.push((info.certificate_names(), by));
-        } else {
-            all.extend(tls.domains.iter().map(|domain| (main_and_sans(domain), by.clone())));
-        }
-    }
-    let default = runtime.default_certificate_order.as_ref();
-    if let Some(order) = default.filter(|order| order.resolver == resolver) {
-        let domain = order.domain.as_ref().map(main_and_sans).unwrap_or_default();
-        all.push((domain, "the default certificate".to_owned()));
-    }
-    all.into_iter()
-        .map(|(names, requester)| RequestedDomains { names: normalize_domains(names), requester })
-        .collect()
-}
-
-fn main_and_sans(domain: &TlsDomain) -> Vec<String> {
-    std::iter::once(&domain.main).chain(&domain.sans).cloned().collect()
+/// Returns the normalized domains that routers request from some resolvers of any kind.
+pub(crate) fn unvalidated(
+    runtime: &RuntimeStatus,
+    includes_resolver: impl Fn(&str) -> bool,
+) -> Vec<RequestedDomains> {
+    let normalize = |CertificateRequest { names, requester, .. }| RequestedDomains {
+        names: normalize_domains(names),
+        requester,
+    };
+    runtime.certificate_requests(includes_resolver).into_iter().map(normalize).collect()
 }
 
 /// Normalizes and deduplicates domains, and drops those that a wildcard in the list covers.

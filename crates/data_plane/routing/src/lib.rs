@@ -33,6 +33,7 @@ pub mod index;
 mod last_failure;
 pub mod layer4;
 mod pool;
+pub mod punycode;
 mod recent_outcomes;
 mod redis;
 pub mod rule;

@@ -28,7 +28,7 @@ impl CertificateRequests {
     ) -> Self {
         let covered = names_with_other_certificate(runtime, now);
         let mut requests = Self::default();
-        for request in required_domains::unvalidated(runtime, resolver) {
+        for request in required_domains::unvalidated(runtime, |it| it == resolver) {
             let RequestedDomains { mut names, requester } = request;
             names.retain(|name| !covered.covers(name));
             names.retain(|name| {

@@ -23,6 +23,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use routing::punycode;
 use tls::OnDemandLookupOutcome;
 
 pub use self::ask_endpoint_lint::check_ask_endpoints;
@@ -33,7 +34,6 @@ pub use self::data_node::{DataNodeOnDemandCaches, FetchCertificateFn};
 pub(crate) use self::issuer::OnDemandIssuer;
 pub(crate) use self::order_limit::{OrderRateLimiter, RecentOrders};
 pub(crate) use self::preflight::DomainPreflight;
-use crate::punycode;
 
 /// The on-demand caches of all resolvers, by resolver name. Lives as long as the process.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use routing::punycode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use util::{hex, unix_seconds};
@@ -15,7 +16,6 @@ use util::{hex, unix_seconds};
 use super::acme_json_schema::{StoredCertificate, normalize_certificate_keys};
 use super::index::{DAY, IndexEntry, NEVER, RenewalIndex};
 use super::{IssuedCertificate, safe_write};
-use crate::punycode;
 use crate::schedule::default_renewal_time;
 use crate::x509_and_csr::covers;
 

@@ -6,6 +6,7 @@
 //! skipped, along with its dependents. Everything else goes live.
 
 mod cache_partitions;
+mod certificate_requests;
 mod certificate_usage;
 mod composite_services;
 mod effective_settings;
@@ -45,6 +46,7 @@ use exchange::{
 };
 use tls::TlsDiagnostic;
 
+pub use self::certificate_requests::CertificateRequest;
 pub use self::certificate_usage::CertificateUsage;
 pub use self::composite_services::reports_health;
 pub use self::effective_settings::effective_priority;

@@ -2,7 +2,7 @@
 
 /// Converts a name to lowercase A-labels, the form that certificates use. Stored file names
 /// depend on the result, so it must not normalize Unicode as `idna::domain_to_ascii` does.
-pub(crate) fn to_ascii(name: &str) -> String {
+pub fn to_ascii(name: &str) -> String {
     let label = |label: &str| match label.is_ascii() {
         true => label.to_ascii_lowercase(),
         // Encoding fails only far above the length limit of a label, so the name stays invalid.
