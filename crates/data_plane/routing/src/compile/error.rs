@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use config::Cause;
 
-use crate::rule::{RuleSyntax, syntax_hint};
+use crate::rule::{RuleSyntax, punycode_hint, syntax_hint};
 
 /// An error of one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl CompileError {
 
     /// Creates the error for a rule that failed to parse.
     pub(crate) fn invalid_rule(message: String, rule: &str, syntax: RuleSyntax) -> Self {
-        let hint = syntax_hint(rule, syntax).map(str::to_owned);
+        let hint = syntax_hint(rule, syntax).map(str::to_owned).or_else(|| punycode_hint(rule));
         Self { hint, ..Self::new("invalid-rule", message).at_field("rule") }
     }
 

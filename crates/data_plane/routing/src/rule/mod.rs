@@ -25,7 +25,7 @@ pub use self::lint::{MatcherLint, MatcherLintKind};
 pub use self::mismatch::RuleMismatch;
 pub use self::normal_form::RequiredPathPrefix;
 pub use self::request_view::RequestView;
-pub(crate) use self::syntax_hints::syntax_hint;
+pub(crate) use self::syntax_hints::{punycode_hint, syntax_hint};
 pub use self::tcp::{ConnectionRule, TcpConnectionView, TcpRuleError};
 
 use std::collections::BTreeSet;

@@ -89,15 +89,15 @@ impl Builder<'_, '_, '_, '_> {
             return Err(failure);
         }
         let router = info.settings.clone();
-        let rule_error = |message| CompileError::new("invalid-rule", message).at_field("rule");
         let syntax = resolve_rule_syntax(&router.rule_syntax, self.input);
+        let rule_error = |message| CompileError::invalid_rule(message, &router.rule, syntax);
         let rule = ConnectionRule::parse(&router.rule, syntax);
         let names = match &rule {
             Ok(rule) => rule.server_names(),
             Err(TcpRuleError::Argument { server_names: names, .. }) => names,
             Err(TcpRuleError::Expression(reason)) => {
                 let message = format!("invalid rule: {:?} , {reason}", router.rule);
-                return Err(CompileError::invalid_rule(message, &router.rule, syntax));
+                return Err(rule_error(message));
             }
         };
         if router.tls.is_none() && has_hostname(names) {
