@@ -58,6 +58,7 @@ mod loop_detection;
 mod marked_down;
 mod memory_per_client;
 mod metrics;
+mod mounted_files;
 mod namespaces;
 mod network_partitions;
 mod nginx_service;

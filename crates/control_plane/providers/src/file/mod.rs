@@ -306,9 +306,13 @@ impl<'a> FileSet<'a> {
                 .directories
                 .iter()
                 .for_each(|directory| entries.add_config_directory(directory));
-            // Files may be symbolic links to anywhere.
-            let links = listing.files.iter().filter(|path| path.is_symlink());
-            links.for_each(|path| entries.extend(WatchedDirEntries::for_path(path)));
+            // Files may be symbolic links to anywhere, or mounted from there. Their directory
+            // reports no changes of such files.
+            for path in &listing.files {
+                if path.is_symlink() || system::is_mount_point(path) {
+                    entries.extend(WatchedDirEntries::for_path(path));
+                }
+            }
         }
         entries
     }
