@@ -54,6 +54,7 @@ mod ldap_auth;
 mod live_traffic_api;
 mod local_ca;
 mod log_files;
+mod logged_client_address;
 mod loop_detection;
 mod marked_down;
 mod memory_per_client;

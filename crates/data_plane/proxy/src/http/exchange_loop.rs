@@ -43,7 +43,7 @@ pub(crate) async fn run(
     snapshot: &RoutingSnapshot,
 ) {
     let ClientContext { worker, connection, settings, .. } = *context;
-    observe::record_request(&mut exchange.record, &exchange.request, &settings.http.forwarded);
+    observe::record_request(&mut exchange.record, &exchange.request, &settings.http);
     if let Some(challenges) = &settings.http.acme_challenges
         && let Request { authority, target, .. } = &exchange.request
         && let Some(key_authorization) =

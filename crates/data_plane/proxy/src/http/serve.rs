@@ -5,10 +5,11 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use ::exchange::{Body, Exchange, Response, UpgradedConnection};
+use ::exchange::{Body, ClientConnectionInfo, Exchange, Response, UpgradedConnection};
 use codec::RequestHead;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -103,11 +104,20 @@ pub(crate) fn serve<R: Responder>(
                 exchange_loop::new_exchange(worker, effective_connection, request, record)
             }
             Err(AdmissionError::Answered(response, reason)) => {
-                return Box::pin(send_rejection(client, responder, response, reason, record)).await;
+                return Box::pin(send_rejection(
+                    client,
+                    effective_connection,
+                    responder,
+                    response,
+                    reason,
+                    record,
+                ))
+                .await;
             }
             Err(AdmissionError::Unreadable) => {
-                return Box::pin(reject_malformed(
+                return Box::pin(reject_malformed_from(
                     client,
+                    effective_connection,
                     responder,
                     StatusCode::BAD_REQUEST,
                     record,
@@ -204,6 +214,7 @@ async fn relay_tunnel<R: Responder>(
 /// Responds to a well-formed request that admission rejected.
 async fn send_rejection<R: Responder>(
     client: &ClientContext<'_>,
+    effective_connection: &Rc<ClientConnectionInfo>,
     responder: &R,
     mut response: Box<Response>,
     reason: Option<ReasonCode>,
@@ -217,13 +228,29 @@ async fn send_rejection<R: Responder>(
     let record = worker.observers.filter_rejection_record(record);
     let keeps_headers = record.as_ref().is_some_and(|record| record.needs_response_headers());
     let end = responder.send(&mut response, keeps_headers).await;
-    worker.observers.finish_record(record, connection, &mut response, responder.transfer_stats());
+    worker.observers.finish_record(
+        record,
+        effective_connection,
+        &mut response,
+        responder.transfer_stats(),
+    );
     end
 }
 
 /// Responds to a malformed request.
 pub(crate) async fn reject_malformed<R: Responder>(
     client: &ClientContext<'_>,
+    responder: &R,
+    status: StatusCode,
+    record: Box<AccessRecord>,
+) -> R::End {
+    reject_malformed_from(client, client.connection, responder, status, record).await
+}
+
+/// Like [`reject_malformed`], if the headers have revealed the real client address.
+async fn reject_malformed_from<R: Responder>(
+    client: &ClientContext<'_>,
+    effective_connection: &Rc<ClientConnectionInfo>,
     responder: &R,
     status: StatusCode,
     mut record: Box<AccessRecord>,
@@ -243,6 +270,11 @@ pub(crate) async fn reject_malformed<R: Responder>(
     let end = responder.send_parse_error(&mut response).await;
     response.headers.clear();
     let record = worker.observers.filter_rejection_record(record);
-    worker.observers.finish_record(record, connection, &mut response, responder.transfer_stats());
+    worker.observers.finish_record(
+        record,
+        effective_connection,
+        &mut response,
+        responder.transfer_stats(),
+    );
     end
 }

@@ -17,7 +17,7 @@ use telemetry::{
     ReasonCode,
 };
 
-use crate::entry_point_settings::ForwardedSettings;
+use crate::entry_point_settings::HttpSettings;
 
 pub(super) const GRPC_STATUS: &str = "grpc-status";
 
@@ -25,7 +25,7 @@ pub(super) const GRPC_STATUS: &str = "grpc-status";
 pub(crate) fn record_request(
     record: &mut AccessRecord,
     request: &Request,
-    forwarded: &ForwardedSettings,
+    settings: &HttpSettings,
 ) {
     if record.interest.is_none() {
         return;
@@ -39,7 +39,8 @@ pub(crate) fn record_request(
         record.host = Some(host.clone());
     }
     // Admission removes it for untrusted clients, so the lookup is usually unnecessary.
-    if forwarded.has_trusted_peers() {
+    // With `clientAddress`, the log names the resolved address instead of what the client claims.
+    if settings.forwarded.has_trusted_peers() && settings.client_address.is_none() {
         record.forwarded_for = request.headers.get(X_FORWARDED_FOR).cloned();
     }
     record.upgrade.clone_from(&request.upgrade);
