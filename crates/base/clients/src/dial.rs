@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,6 +53,7 @@ impl OutboundHttpClient {
             };
             let stream = tls_handshake(stream, tls, own_name.unwrap_or(&url.host), url).await?;
             let is_http2 = is_http2 || stream.get_ref().1.alpn_protocol() == Some(b"h2");
+            self.has_negotiated_http2.fetch_or(is_http2, Ordering::Relaxed);
             Connection::handshake(stream, is_http2, None).await
         } else {
             Connection::handshake(stream, is_http2, proxy.filter(|_| !is_http2)).await

@@ -1,7 +1,8 @@
 //! The HTTP client: sends requests, follows redirects and enforces timeouts.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +28,8 @@ pub struct OutboundHttpClient {
     pub(crate) base_url: Url,
     pub(crate) options: HttpClientOptions,
     idle_pool: IdlePool,
+    pub(crate) has_negotiated_http2: AtomicBool,
+    last_redirect: Mutex<Option<String>>,
 }
 
 /// Connection and request options of an [`OutboundHttpClient`].
@@ -100,7 +103,23 @@ impl OutboundHttpClient {
         }
         base_url.authorization = options.authorization.take().or(base_url.authorization);
         options.tls = options.tls.map(|tls| with_alpn(tls, options.protocol));
-        Self { base_url, options, idle_pool: IdlePool::default() }
+        Self {
+            base_url,
+            options,
+            idle_pool: IdlePool::default(),
+            has_negotiated_http2: AtomicBool::new(false),
+            last_redirect: Mutex::default(),
+        }
+    }
+
+    /// Returns `true` if any TLS connection of this client has used HTTP/2.
+    pub fn has_negotiated_http2(&self) -> bool {
+        self.has_negotiated_http2.load(Ordering::Relaxed)
+    }
+
+    /// Returns the target of the last redirect that this client has followed, without secrets.
+    pub fn last_redirect(&self) -> Option<String> {
+        self.last_redirect.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sends a GET request and buffers the response.
@@ -194,6 +213,8 @@ impl OutboundHttpClient {
             if !next.is_same_origin(&url) {
                 remove_headers(&mut request, &[AUTHORIZATION, COOKIE, HOST, PROXY_AUTHORIZATION]);
             }
+            *self.last_redirect.lock().unwrap_or_else(PoisonError::into_inner) =
+                Some(next.to_string());
             url = next;
         }
         Err(HttpRequestError::Redirects {

@@ -1,6 +1,7 @@
 //! A single health probe of an HTTP server.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,8 +14,8 @@ use config::dynamic::ServerHealthCheck;
 use config::keyword_enums::HealthCheckMode;
 use http::header::{CONNECTION, HOST, HeaderValue, USER_AGENT};
 use http::{HeaderMap, Request};
-use routing::{HealthCheck, HttpServersTransport, Server};
-use tokio::time::Instant;
+use routing::{HealthCheck, HttpServersTransport, Server, ServerUrlScheme};
+use tokio::time::{Instant, timeout};
 
 use super::connector::{ProbeConnection, ProbeConnector};
 use super::{fastcgi_uwsgi, grpc};
@@ -24,29 +25,88 @@ pub(super) struct HttpProbe<'a> {
     pub(super) check: &'a HealthCheck,
     pub(super) transport: &'a HttpServersTransport,
     pub(super) server: &'a Server,
-    /// The probe's deadline, which the caller enforces.
-    pub(super) deadline: Instant,
+    pub(super) started_at: Instant,
+    pub(super) timeout: Duration,
 }
 
 impl HttpProbe<'_> {
     /// Runs the probe. The error explains why the server is unhealthy.
     pub(super) async fn run(&self) -> Result<(), String> {
         match self.check.settings.mode.known() {
-            Some(HealthCheckMode::Tcp) => return self.connect().await.map(drop),
-            Some(HealthCheckMode::Grpc) => return self.run_grpc().await,
-            Some(HealthCheckMode::Http) | None => {}
+            Some(HealthCheckMode::Tcp) => {
+                self.within_deadline(async { self.connect().await.map(drop) }).await
+            }
+            Some(HealthCheckMode::Grpc) => self.within_deadline(self.run_grpc()).await,
+            _ if self.server.scheme.is_cgi_gateway() => self.within_deadline(self.run_cgi()).await,
+            Some(HealthCheckMode::Http) | None => self.run_http().await,
         }
-        if self.server.scheme.is_cgi_gateway() {
-            let stream = self.connect().await?.stream;
-            let (status, body) = fastcgi_uwsgi::probe(self.check, self.server, stream).await?;
-            return self.check.check_response(status, &body).map_err(|error| error.to_string());
-        }
+    }
+
+    async fn run_cgi(&self) -> Result<(), String> {
+        let stream = self.connect().await?.stream;
+        let (status, body) = fastcgi_uwsgi::probe(self.check, self.server, stream).await?;
+        self.check.check_response(status, &body).map_err(|error| error.to_string())
+    }
+
+    /// Repeats a request that fails or stalls over HTTP/2 with HTTP/1.1. Some servers pass all of
+    /// HTTP/2 to gRPC, and serve their health endpoint only over HTTP/1.1.
+    async fn run_http(&self) -> Result<(), String> {
         let (url, request) = build_request(self.check, &self.server.configured_url)
             .map_err(|error| format!("create HTTP request: {error}"))?;
-        let client = OutboundHttpClient::new(url, self.client_options(HttpVersionPolicy::Http1));
-        let response = client.stream(request).await;
-        let mut response = response.map_err(|error| format!("HTTP request failed: {error}"))?;
-        check_response(self.check, &mut response).await.map(drop)
+        let new_client = |policy| OutboundHttpClient::new(url.clone(), self.client_options(policy));
+        let client = new_client(self.version_policy());
+        let mut negotiated = Box::pin(self.send(&client, &request));
+        let passes_over_http1 = async {
+            client.has_negotiated_http2()
+                && Box::pin(self.send(&new_client(HttpVersionPolicy::Http1), &request))
+                    .await
+                    .is_ok()
+        };
+        let mut passes_over_http1 = pin!(passes_over_http1);
+        let result = match timeout(self.time_left() / 2, &mut negotiated).await {
+            Ok(result) => result,
+            Err(_) => tokio::select! {
+                result = &mut negotiated => result,
+                passes = &mut passes_over_http1 => {
+                    return if passes { Ok(()) } else { negotiated.await };
+                }
+            },
+        };
+        if result.is_err() && passes_over_http1.await { Ok(()) } else { result }
+    }
+
+    /// Offers the protocols of the server's traffic, unless the check may reach another program.
+    fn version_policy(&self) -> HttpVersionPolicy {
+        let Self { check, transport, server, .. } = self;
+        let offers_http2 = server.scheme == ServerUrlScheme::Https
+            && !transport.is_http2_disabled
+            && !check.is_redirected()
+            && check.settings.scheme.is_empty();
+        if offers_http2 { HttpVersionPolicy::Any } else { HttpVersionPolicy::Http1 }
+    }
+
+    async fn send(
+        &self,
+        client: &OutboundHttpClient,
+        request: &Request<Bytes>,
+    ) -> Result<(), String> {
+        let exchange = async {
+            let response = client.stream(request.clone()).await;
+            let mut response = response.map_err(|error| format!("HTTP request failed: {error}"))?;
+            check_response(self.check, &mut response).await.map(drop)
+        };
+        self.within_deadline(exchange).await.map_err(|error| match client.last_redirect() {
+            Some(target) => format!("after a redirect to {target}: {error}"),
+            None => error,
+        })
+    }
+
+    async fn within_deadline(
+        &self,
+        probe: impl Future<Output = Result<(), String>>,
+    ) -> Result<(), String> {
+        let result = timeout(self.time_left(), probe).await;
+        result.unwrap_or_else(|_| Err(format!("no response within {:?}", self.timeout)))
     }
 
     /// Connects to the server or to its forward proxy, with TLS only if the check asks for it.
@@ -98,7 +158,7 @@ impl HttpProbe<'_> {
     }
 
     fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.timeout.saturating_sub(self.started_at.elapsed())
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use routing::layer4::{Layer4Server, Layer4Service, TcpUpstreamTransport};
 use routing::{Endpoint, HealthCheck, HttpServersTransport, Server, Service};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::connector::ProbeConnector;
 use super::http_probe::HttpProbe;
@@ -78,10 +78,8 @@ impl ProbeTarget {
         let check = &*self.check;
         let connector = match &self.upstream {
             Upstream::Http(server, transport) if check.steps.is_empty() => {
-                let deadline = Instant::now() + timeout;
-                let probe = HttpProbe { check, transport, server, deadline };
-                let result = timeout_at(deadline, probe.run()).await;
-                return result.unwrap_or_else(|_| Err(format!("no response within {timeout:?}")));
+                let started_at = Instant::now();
+                return HttpProbe { check, transport, server, started_at, timeout }.run().await;
             }
             Upstream::Http(server, transport) => {
                 ProbeConnector::for_http(server, transport).without_forward_proxy(server)

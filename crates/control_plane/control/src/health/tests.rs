@@ -1,3 +1,5 @@
+mod alpn;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -96,9 +98,15 @@ async fn check(
     let server = server(&format!("http://{address}/base"));
     let transport = transport();
     let check = HealthCheck::new(&settings).expect("valid settings");
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    let check = HttpProbe { check: &check, transport: &transport, server: &server, deadline };
-    let found = check.run().await;
+    let started_at = tokio::time::Instant::now();
+    let check = HttpProbe {
+        check: &check,
+        transport: &transport,
+        server: &server,
+        started_at,
+        timeout: TIMEOUT,
+    };
+    let found = check.run().await.map_err(|error| error.replace(&address.to_string(), "server"));
     assert_eq!(found.as_ref().copied().map_err(String::as_str), expected);
     let mut heads = Vec::new();
     while let Ok(head) = received.try_recv() {
@@ -142,7 +150,7 @@ async fn redirects_are_followed_unless_disabled() {
     let heads = check(
         settings("/h"),
         vec![redirect(), response(500, "")],
-        Err("received error status code: 500"),
+        Err("after a redirect to http://server/other: received error status code: 500"),
     )
     .await;
     assert!(heads[1].starts_with("GET /other "), "{heads:?}");
@@ -336,8 +344,14 @@ async fn check_http2(
     let server = server(&format!("h2c://{address}"));
     let transport = transport();
     let check = HealthCheck::new(settings).expect("valid settings");
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    let check = HttpProbe { check: &check, transport: &transport, server: &server, deadline };
+    let started_at = tokio::time::Instant::now();
+    let check = HttpProbe {
+        check: &check,
+        transport: &transport,
+        server: &server,
+        started_at,
+        timeout: TIMEOUT,
+    };
     let found = check.run().await;
     assert_eq!(found.as_ref().copied().map_err(String::as_str), expected);
     received.recv().await.expect("a question")
@@ -385,8 +399,16 @@ async fn tcp_mode_check_only_needs_a_connection() {
     let (server, transport) = (server(&format!("http://{address}/base")), transport());
     let find = || async {
         let check = HealthCheck::new(&settings).expect("valid settings");
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
-        HttpProbe { check: &check, transport: &transport, server: &server, deadline }.run().await
+        let started_at = tokio::time::Instant::now();
+        HttpProbe {
+            check: &check,
+            transport: &transport,
+            server: &server,
+            started_at,
+            timeout: TIMEOUT,
+        }
+        .run()
+        .await
     };
     assert_eq!(find().await, Ok(()));
     drop(listener);

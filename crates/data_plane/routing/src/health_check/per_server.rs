@@ -73,7 +73,7 @@ impl HealthCheck {
 
     /// Returns `true` if the check has its own port or address. As in HAProxy, an HTTP request then
     /// goes to another program, such as Patroni, which does not share the server's transport.
-    fn is_redirected(&self) -> bool {
+    pub fn is_redirected(&self) -> bool {
         self.connect.port != 0 || !self.connect.address.is_empty()
     }
 
