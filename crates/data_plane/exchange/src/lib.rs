@@ -9,6 +9,7 @@
 //!
 //! - Messages: `request.rs`, `response.rs`, `body.rs`
 //! - Errors: `ProxyError` in `failure.rs` is the only place that maps an error to a status
+//! - Rules for middlewares that change bodies: `derived_etags.rs`, `range_guard.rs`
 //! - Building middlewares: `MiddlewareFactory` in `middleware_factory.rs`
 //! - Reloading users files and error pages: `reloadable.rs`,
 //!   `crates/control_plane/control/src/middleware_file_reload.rs`
@@ -41,6 +42,7 @@ mod middleware_preview;
 mod packaged_rules;
 pub mod plain_path;
 pub mod preconditions;
+mod range_guard;
 pub mod range_requests;
 mod redis;
 mod reloadable;
@@ -78,6 +80,7 @@ pub use self::middleware_factory::{
 };
 pub use self::middleware_preview::{Preview, PreviewOutcome};
 pub use self::packaged_rules::resolve_rules_directory;
+pub use self::range_guard::RangeGuard;
 pub use self::redis::{RedisHandle, RedisScript, RedisScriptError};
 pub use self::reloadable::{
     BuildTimeFileContent, Reloadable, ReloadableSource, RuntimeDiagnostics,

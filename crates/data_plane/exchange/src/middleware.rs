@@ -35,6 +35,9 @@ pub enum MiddlewareFlow {
     Retry {
         delay: Duration,
     },
+    /// Like `Retry`, but nothing has failed: it counts as no retry, and avoids no server. The
+    /// middleware must bound its repetitions.
+    Repeat,
     /// Request phase only: responds immediately and continues with a background request.
     RespondAhead(Box<ResponseWithBackgroundRequest>),
     /// Request phase only: continues, and paces the client's upload and download.

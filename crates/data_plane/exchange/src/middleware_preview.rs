@@ -26,6 +26,7 @@ impl Preview {
         match middleware.on_request(scratch, &mut None) {
             MiddlewareFlow::Continue
             | MiddlewareFlow::Retry { .. }
+            | MiddlewareFlow::Repeat
             | MiddlewareFlow::LimitBandwidth(_) => Self::pass(""),
             MiddlewareFlow::Respond(response) => Self::respond(*response, ""),
             MiddlewareFlow::RespondAhead(background) => Self::respond(background.response, ""),

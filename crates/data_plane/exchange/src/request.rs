@@ -79,6 +79,8 @@ impl AuthType {
 /// See [`Request::extensions`].
 #[derive(Clone, Debug, Default)]
 pub struct RequestExtensions {
+    /// Set once a [`crate::RangeGuard`] has found that the body is not rewritten.
+    pub keeps_range: bool,
     /// The client's original target, if a middleware replaced and recorded it.
     pub original_target: Option<RequestTarget>,
     /// The key for source-based load balancing, in place of the client address.

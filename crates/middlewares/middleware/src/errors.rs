@@ -304,6 +304,7 @@ mod tests {
                 Some((upstreams.only_request(), fixture::format_response(*response)))
             }
             MiddlewareFlow::Retry { .. }
+            | MiddlewareFlow::Repeat
             | MiddlewareFlow::RespondAhead(_)
             | MiddlewareFlow::LimitBandwidth(_) => {
                 panic!("errors never retries")

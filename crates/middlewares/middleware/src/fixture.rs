@@ -114,7 +114,9 @@ fn response_from_flow(flow: MiddlewareFlow) -> Option<Response> {
         MiddlewareFlow::Continue | MiddlewareFlow::LimitBandwidth(_) => None,
         MiddlewareFlow::Respond(response) => Some(*response),
         MiddlewareFlow::RespondAhead(ahead) => Some(ahead.response),
-        MiddlewareFlow::Retry { .. } => panic!("a request phase cannot retry"),
+        MiddlewareFlow::Retry { .. } | MiddlewareFlow::Repeat => {
+            panic!("a request phase cannot retry")
+        }
     }
 }
 

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::dynamic as settings;
 use exchange::{
-    AsyncMiddleware, Body, BufferOutcome, EtagSuffix, Exchange, LocalFuture, MiddlewareFlow,
-    Preview, Response, StageState, ready,
+    AsyncMiddleware, Body, BufferOutcome, CachedEtags, EtagSuffix, Exchange, LocalFuture,
+    MiddlewareFlow, Preview, RangeGuard, Response, StageState, ready,
 };
 use flate2::read::{GzDecoder, ZlibDecoder};
 use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use http::header::{
-    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, LAST_MODIFIED, RANGE,
+    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, LAST_MODIFIED,
 };
 use http::{Method, StatusCode};
 
@@ -35,6 +35,12 @@ enum Changes {
         text: String,
         anchor: String,
     },
+}
+
+#[derive(Default)]
+struct RequestState {
+    cached_tags: CachedEtags,
+    range: RangeGuard,
 }
 
 /// Maximum size of a body that is rewritten.
@@ -104,7 +110,9 @@ impl RewriteBody {
 
     /// Returns `true` if the response is eligible for rewriting.
     fn is_rewritable(&self, response: &Response) -> bool {
-        if response.upgrade.is_some() || response.status == StatusCode::PARTIAL_CONTENT {
+        let is_too_large =
+            RangeGuard::complete_length(response).is_some_and(|it| it > BODY_BYTES_MAX);
+        if response.upgrade.is_some() || is_too_large {
             return false;
         }
         let essence = String::from_utf8_lossy(response.headers.media_type()).to_ascii_lowercase();
@@ -113,19 +121,20 @@ impl RewriteBody {
             && self.content_types.iter().any(|it| *it == essence || it == "*" && is_text(&essence))
     }
 
-    async fn rewrite(&self, response: &mut Response) {
+    /// Returns `true` if the response has changed.
+    async fn rewrite(&self, response: &mut Response) -> bool {
         let encoding =
             response.headers.get(CONTENT_ENCODING).map(|it| it.as_bytes().to_ascii_lowercase());
         let encoding = match encoding.as_deref() {
             None | Some(b"" | b"identity") => Encoding::None,
             Some(b"gzip" | b"x-gzip") => Encoding::Gzip,
             Some(b"deflate") => Encoding::Deflate,
-            Some(_) => return,
+            Some(_) => return false,
         };
         let body = match response.body.take() {
             Body::Empty => {
                 self.invalidate_body_headers(response);
-                return;
+                return true;
             }
             body => body,
         };
@@ -133,12 +142,12 @@ impl RewriteBody {
             Ok(BufferOutcome::Whole(body)) => body,
             Ok(BufferOutcome::TooLarge(body)) => {
                 response.body = body;
-                return;
+                return false;
             }
             Err(_) => {
                 // A truncated body must not look complete.
                 *response = Response::error(StatusCode::BAD_GATEWAY, "Bad Gateway");
-                return;
+                return true;
             }
         };
         let changed = if body.len() <= INLINE_BYTES_MAX {
@@ -150,11 +159,12 @@ impl RewriteBody {
         };
         let Some(changed) = changed else {
             response.body = Body::Full(body);
-            return;
+            return false;
         };
         response.headers.remove(CONTENT_ENCODING);
         self.invalidate_body_headers(response);
         response.body = Body::Full(changed);
+        true
     }
 
     /// Removes or weakens the headers that describe the upstream's body.
@@ -244,15 +254,14 @@ impl AsyncMiddleware for RewriteBody {
     ) -> LocalFuture<'a, MiddlewareFlow> {
         let request = &mut exchange.request;
         let cached_tags = EtagSuffix::REWRITTEN.restore(&mut request.headers);
-        if !cached_tags.is_empty() {
-            *state = Some(Box::new(cached_tags));
-        }
+        let mut range = RangeGuard::default();
         if self.applies_to_method(&request.method) && request.upgrade.is_none() {
             // Earlier middlewares may compress the rewritten body.
             request.headers.remove(ACCEPT_ENCODING);
-            if matches!(*self.changes, Changes::Insert { .. }) {
-                request.headers.remove(RANGE);
-            }
+            range = RangeGuard::new(request);
+        }
+        if !cached_tags.is_empty() || range.is_active() {
+            *state = Some(Box::new(RequestState { cached_tags, range }));
         }
         ready(MiddlewareFlow::Continue)
     }
@@ -262,16 +271,20 @@ impl AsyncMiddleware for RewriteBody {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        let cached_tags = state.as_ref().and_then(|state| state.downcast_ref());
-        EtagSuffix::REWRITTEN.derive_if_needed(&mut exchange.response, cached_tags);
-        if !self.applies_to_method(&exchange.request.method)
-            || !self.is_rewritable(&exchange.response)
-        {
-            return ready(MiddlewareFlow::Continue);
-        }
         Box::pin(async move {
-            self.rewrite(&mut exchange.response).await;
-            MiddlewareFlow::Continue
+            let mut empty = RequestState::default();
+            let state = state.as_mut().and_then(|state| state.downcast_mut()).unwrap_or(&mut empty);
+            EtagSuffix::REWRITTEN
+                .derive_if_needed(&mut exchange.response, Some(&state.cached_tags));
+            let is_rewritable = self.applies_to_method(&exchange.request.method)
+                && self.is_rewritable(&exchange.response);
+            if let Some(flow) = state.range.on_partial_response(exchange, is_rewritable) {
+                return flow;
+            }
+            if is_rewritable && self.rewrite(&mut exchange.response).await {
+                return MiddlewareFlow::Continue;
+            }
+            state.range.on_unchanged_response(exchange)
         })
     }
 

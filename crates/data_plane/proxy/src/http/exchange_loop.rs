@@ -215,9 +215,12 @@ impl<'s> ExchangeDriver<'s> {
             if let Some(call) = ServiceCall::take_from_exchange(&self.worker.observers, exchange) {
                 call.finish();
             }
-            self.retried_servers.extend(self.last_server_id);
+            if !matches!(retry_action, RetryAction::Repeat) {
+                self.retried_servers.extend(self.last_server_id);
+            }
             (self.attempts, self.is_status_retry) = Default::default();
             match retry_action {
+                RetryAction::Repeat => self.prepare_repeat(exchange),
                 RetryAction::Service(service) => {
                     spans::record_failover(&mut exchange.record, self.passed_stage_count);
                     self.chain.stages.truncate(self.passed_stage_count);

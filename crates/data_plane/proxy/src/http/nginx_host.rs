@@ -76,6 +76,7 @@ impl<'s> ExchangeDriver<'s> {
                 downstream,
                 service,
                 entered_stages: SmallVec::new(),
+                repeating_stage: None,
                 check: None,
             };
             let (server, clock) = (&service.server, SystemTime::now);
@@ -97,10 +98,19 @@ pub(super) async fn check_block(
     let CheckWalk { worker, downstream, .. } = walk;
     let inner = CheckWalk { downstream: Downstream { settings: None, ..downstream }, ..walk };
     let check = Some(&inner);
-    let mut host =
-        NginxHost { worker, downstream, service, entered_stages: SmallVec::new(), check };
+    let mut host = NginxHost {
+        worker,
+        downstream,
+        service,
+        entered_stages: SmallVec::new(),
+        repeating_stage: None,
+        check,
+    };
     service.server.serve(exchange, &mut host, SystemTime::now).await;
 }
+
+/// `sub_filter` may request the whole body of a range, and then the range again.
+const REPEATS_MAX: u32 = 2;
 
 struct NginxHost<'s> {
     worker: &'s Rc<Worker>,
@@ -108,6 +118,8 @@ struct NginxHost<'s> {
     service: &'s NginxService,
     /// The stages that have passed the request.
     entered_stages: SmallVec<[(&'s Stage, StageState); 2]>,
+    /// The filter for which the block runs again. It keeps its state.
+    repeating_stage: Option<(&'s Stage, StageState)>,
     /// Set for a site check, which takes over at middlewares and upstreams.
     check: Option<&'s CheckWalk<'s>>,
 }
@@ -118,6 +130,7 @@ impl<'s> NginxHost<'s> {
     }
 
     async fn run_response_phases(&mut self, exchange: &mut Exchange) {
+        let mut repeat_count = 0;
         while let Some((stage, mut state)) = self.entered_stages.pop() {
             let flow = match stage {
                 stage if stage.phases() == MiddlewarePhases::Request => continue,
@@ -128,7 +141,14 @@ impl<'s> NginxHost<'s> {
                         .await
                 }
             };
-            if let Some(response) = flow_to_response(flow, stage, exchange) {
+            if matches!(flow, Ok(MiddlewareFlow::Repeat)) && repeat_count < REPEATS_MAX {
+                repeat_count += 1;
+                self.entered_stages.clear();
+                self.repeating_stage = Some((stage, state));
+                (exchange.response, exchange.record.reason) = (Response::default(), None);
+                let service = self.service;
+                Box::pin(service.server.serve(exchange, self, SystemTime::now)).await;
+            } else if let Some(response) = flow_to_response(flow, stage, exchange) {
                 exchange.response = response;
             }
         }
@@ -223,6 +243,10 @@ impl Host for NginxHost<'_> {
             return Box::pin(check.run_stages(stages, exchange)).await.err().map(Response::new);
         }
         for stage in &self.service.middlewares[middleware] {
+            if let Some(entered) = self.repeating_stage.take_if(|it| std::ptr::eq(it.0, stage)) {
+                self.entered_stages.push(entered);
+                continue;
+            }
             let mut state = None;
             let flow = match stage {
                 stage if stage.phases() == MiddlewarePhases::Response => {
@@ -283,6 +307,7 @@ fn flow_to_response(
         Ok(
             MiddlewareFlow::Continue
             | MiddlewareFlow::Retry { .. }
+            | MiddlewareFlow::Repeat
             | MiddlewareFlow::LimitBandwidth(_),
         ) => return None,
         Ok(MiddlewareFlow::Respond(response)) => *response,

@@ -22,6 +22,8 @@ const ATTEMPTS_MAX: u32 = 1000;
 pub(super) enum RetryAction<'s> {
     /// A middleware retries the request through the stages after its own.
     Stage { index: usize, delay: Duration },
+    /// The current middleware sends another request through the stages after its own.
+    Repeat,
     /// A service fails over to another.
     Service(&'s Arc<Service>),
 }
@@ -79,11 +81,21 @@ impl<'s> ExchangeDriver<'s> {
                 MiddlewareFlow::Retry { delay } if self.attempt_count < ATTEMPTS_MAX => {
                     return Some(RetryAction::Stage { index: self.passed_stage_count, delay });
                 }
+                MiddlewareFlow::Repeat => return Some(RetryAction::Repeat),
                 MiddlewareFlow::Retry { .. }
                 | MiddlewareFlow::RespondAhead(_)
                 | MiddlewareFlow::LimitBandwidth(_) => {}
             }
         }
+    }
+
+    /// Rewinds to just after the current stage, within the same attempt.
+    pub(super) fn prepare_repeat(&mut self, exchange: &mut Exchange) {
+        self.hop = self.chain.rewind_to(self.passed_stage_count).unwrap_or(self.hop);
+        self.passed_stage_count += 1;
+        self.attempt_count -= 1;
+        exchange.record.reason = None;
+        exchange.response = Response::default();
     }
 
     /// Rewinds to just after a stage for a retry. Returns `false` if the client is gone.

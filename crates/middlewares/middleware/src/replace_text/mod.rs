@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use config::dynamic::ReplaceText as Settings;
 use exchange::{
-    Body, CachedEtags, EtagSuffix, Exchange, Middleware, MiddlewareFlow, Preview, Request,
-    StageState,
+    Body, CachedEtags, EtagSuffix, Exchange, Middleware, MiddlewareFlow, Preview, RangeGuard,
+    Request, StageState,
 };
-use http::StatusCode;
 use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, LAST_MODIFIED,
 };
@@ -39,10 +38,12 @@ const NEEDLE_BYTES_MAX: usize = 1024;
 /// Bodies up to this size are rewritten in one pass and keep a known length.
 const ONE_PASS_BYTES_MAX: usize = 64 << 10;
 
+#[derive(Default)]
 struct RequestState {
     /// The request as it arrived, if a replacement refers to it.
     request: Option<Request>,
     cached_tags: CachedEtags,
+    range: RangeGuard,
 }
 
 impl ReplaceText {
@@ -81,11 +82,7 @@ impl ReplaceText {
     fn applies_to(&self, exchange: &Exchange) -> bool {
         let response = &exchange.response;
         let is_encoded = response.headers.get(CONTENT_ENCODING).is_some_and(|it| !it.is_empty());
-        // A partial body may start or end in the middle of a match.
-        if is_encoded
-            || response.upgrade.is_some()
-            || response.status == StatusCode::PARTIAL_CONTENT
-        {
+        if is_encoded || response.upgrade.is_some() {
             return false;
         }
         let media_type = response.headers.media_type();
@@ -118,23 +115,28 @@ impl Middleware for ReplaceText {
         let needs_request = self.replacements.iter().any(VariableTemplate::references_request);
         let request = needs_request.then(|| exchange.request.clone_head());
         let cached_tags = EtagSuffix::REWRITTEN.restore(&mut exchange.request.headers);
-        if needs_request || !cached_tags.is_empty() {
-            *state = Some(Box::new(RequestState { request, cached_tags }));
-        }
         // Compressed bodies cannot be searched. Earlier middlewares may compress the response
         // again.
         exchange.request.headers.remove(ACCEPT_ENCODING);
+        let range = RangeGuard::new(&mut exchange.request);
+        if needs_request || !cached_tags.is_empty() || range.is_active() {
+            *state = Some(Box::new(RequestState { request, cached_tags, range }));
+        }
         MiddlewareFlow::Continue
     }
 
     fn on_response(&self, exchange: &mut Exchange, state: &mut StageState) -> MiddlewareFlow {
-        let state = state.as_mut().and_then(|state| state.downcast_mut::<RequestState>());
-        let cached_tags = state.as_ref().map(|state| &state.cached_tags);
-        EtagSuffix::REWRITTEN.derive_if_needed(&mut exchange.response, cached_tags);
-        if !self.applies_to(exchange) {
-            return MiddlewareFlow::Continue;
+        let mut empty = RequestState::default();
+        let state = state.as_mut().and_then(|state| state.downcast_mut()).unwrap_or(&mut empty);
+        EtagSuffix::REWRITTEN.derive_if_needed(&mut exchange.response, Some(&state.cached_tags));
+        let is_rewritable = self.applies_to(exchange);
+        if let Some(flow) = state.range.on_partial_response(exchange, is_rewritable) {
+            return flow;
         }
-        let request = state.and_then(|state| state.request.as_mut());
+        if !is_rewritable {
+            return state.range.on_unchanged_response(exchange);
+        }
+        let request = state.request.as_mut();
         let replacements = with_original_request(exchange, request, |exchange| {
             self.replacements.iter().map(|text| text.render(exchange)).collect()
         });

@@ -1,0 +1,105 @@
+//! The rule for `Range` in middlewares that rewrite bodies: a rewritten body is sent whole, and any
+//! other keeps its ranges.
+//!
+//! Only the response tells which applies. So the range is forwarded, and the request is repeated
+//! without it if the response may be part of a body to rewrite. If that body stays unchanged after
+//! all, a third request gets the range.
+
+use http::header::{CONTENT_RANGE, IF_RANGE, RANGE};
+use http::{Method, StatusCode};
+
+use crate::{Exchange, MiddlewareFlow, Request, Response};
+
+/// The state of one range request in one middleware.
+#[derive(Default)]
+pub struct RangeGuard {
+    /// The request with its range, for as long as it may be repeated.
+    request: Option<Box<Request>>,
+    has_requested_whole: bool,
+}
+
+impl RangeGuard {
+    /// Takes the request as the next stage will see it.
+    pub fn new(request: &mut Request) -> Self {
+        // APIs use other units for pagination.
+        let has_byte_range = request.headers.get_all(RANGE).any(|value| {
+            value.as_bytes().get(..5).is_some_and(|unit| unit.eq_ignore_ascii_case(b"bytes"))
+        });
+        if !has_byte_range
+            || !matches!(request.method, Method::GET | Method::HEAD)
+            || request.extensions.as_ref().is_some_and(|it| it.keeps_range)
+        {
+            return Self::default();
+        }
+        // A body cannot be sent twice.
+        if request.body.length().is_some_and(|length| length > 0) {
+            remove_range(request);
+            return Self::default();
+        }
+        Self { request: Some(Box::new(request.clone_head())), has_requested_whole: false }
+    }
+
+    /// Returns `true` if the response phase needs this state.
+    pub fn is_active(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// Handles a 206 or 416 response, and returns `None` for all others. `is_rewritable` tells
+    /// whether the middleware applies to a whole body with this response's headers.
+    pub fn on_partial_response(
+        &mut self,
+        exchange: &mut Exchange,
+        is_rewritable: bool,
+    ) -> Option<MiddlewareFlow> {
+        let response = &exchange.response;
+        if !matches!(
+            response.status,
+            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE
+        ) {
+            return None;
+        }
+        if let Some(request) = &self.request
+            && !self.has_requested_whole
+            && (is_rewritable || hides_media_type(request, response))
+        {
+            self.has_requested_whole = true;
+            exchange.request = request.clone_head();
+            remove_range(&mut exchange.request);
+            return Some(MiddlewareFlow::Repeat);
+        }
+        Some(MiddlewareFlow::Continue)
+    }
+
+    /// Handles any other response that the middleware has not changed.
+    pub fn on_unchanged_response(&mut self, exchange: &mut Exchange) -> MiddlewareFlow {
+        if self.has_requested_whole
+            && exchange.response.status == StatusCode::OK
+            && let Some(request) = self.request.take()
+        {
+            exchange.request = *request;
+            // Later middlewares have passed this range once. If they checked it again, each would
+            // double the number of requests.
+            exchange.request.extensions.get_or_insert_default().keeps_range = true;
+            return MiddlewareFlow::Repeat;
+        }
+        MiddlewareFlow::Continue
+    }
+
+    /// Returns the length of the whole body, if a partial response states it.
+    pub fn complete_length(response: &Response) -> Option<u64> {
+        response.headers.get(CONTENT_RANGE)?.to_str().ok()?.rsplit_once('/')?.1.parse().ok()
+    }
+}
+
+fn hides_media_type(request: &Request, response: &Response) -> bool {
+    let media_type = response.headers.media_type();
+    response.status == StatusCode::RANGE_NOT_SATISFIABLE
+        || media_type.eq_ignore_ascii_case(b"multipart/byteranges")
+        // RFC 9110, 15.3.7.
+        || media_type.is_empty() && request.headers.contains_key(IF_RANGE)
+}
+
+fn remove_range(request: &mut Request) {
+    request.headers.remove(RANGE);
+    request.headers.remove(IF_RANGE);
+}
