@@ -18,7 +18,8 @@
 //! - Certificates and their selection: `certificates/`, `on_demand.rs`
 //! - Client certificate revocation: `revocation/`, called by `trust_store.rs`;
 //!   `crates/data_plane/proxy/src/observe/certificate_rejection_log.rs` logs the causes
-//! - What clients would make of a site: `chain_validation.rs`, `server/self_check.rs`
+//! - What clients would make of a site: `chain_validation.rs`, `name_validation.rs`,
+//!   `server/self_check.rs`
 //! - Clusters: `cluster_auth.rs`, `session_tickets.rs`
 //! - Algorithms: `crypto_provider.rs` selects AWS-LC, and *ring* for the TLS 1.3 suites on CPUs
 //!   with VAES but without AVX-512. Remove *ring* once AWS-LC has vector AES code for those CPUs
@@ -40,6 +41,7 @@ mod host_map;
 mod key_encoding;
 mod key_usage;
 mod missing_issuer;
+mod name_validation;
 mod ocsp;
 mod on_demand;
 mod pem_source;
@@ -57,7 +59,7 @@ mod trust_store;
 
 pub use aead::StoreCipher;
 pub use certificate::{Certificate, CertificateInfo, DistinguishedNameParts, KeyKind};
-pub use certificates::CertificateStore;
+pub use certificates::{CertificateStore, LOCAL_CA_ORGANIZATION};
 pub use chain_trust::{ChainTrust, ChainValidation};
 pub use client::{
     ClientSettings, PemFileSnapshot, UpstreamPin, build_client_config, clone_with_alpn,
@@ -73,6 +75,7 @@ pub use error::{
     Error, INVALID_CERTIFICATE_PREFIX, handshake_error_text, is_ca_used_as_leaf, rejection_cause,
 };
 pub use key_encoding::{decode_pem, encode_pem, unwrap_pkcs8};
+pub use name_validation::is_top_level_wildcard;
 pub use ocsp::{OcspError, OcspResponse, OcspStatus};
 pub use on_demand::{OnDemandCertificates, OnDemandLookupOutcome};
 pub use rsa_size::RsaSizeError;

@@ -5,7 +5,7 @@ use tls::CertificateInfo;
 /// The provider that delivers the certificates.
 pub const PROVIDER: &str = "local-ca";
 /// The organization in every subject.
-pub const ORGANIZATION: &str = "Ferrovia local CA";
+pub const ORGANIZATION: &str = tls::LOCAL_CA_ORGANIZATION;
 
 /// Returns the common name of a root. `id` tells the roots in a trust store apart.
 pub fn root_common_name(resolver: &str, id: u32) -> String {

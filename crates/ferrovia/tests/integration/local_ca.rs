@@ -36,6 +36,26 @@ fn curl_trusts_the_exported_root_only_for_routed_and_permitted_names() {
 }
 
 #[test]
+fn curl_trusts_addresses_behind_nat_and_hostnames_under_a_top_level_wildcard() {
+    let Some(_) = testkit::require_program("curl") else { return };
+    let routes = "
+http:
+  routers:
+    r: {rule: Host(`127.0.0.8`) || Host(`nas.lan`), service: noop@internal, tls: {certResolver: lan}}
+    b: {rule: Host(`127.0.0.9`), service: noop@internal, tls: {certResolver: lan}}
+    c: {rule: Host(`c.lan`), service: noop@internal, tls: {certResolver: lan, domains: [{main: '*.lan'}]}}
+    d: {rule: Host(`d.lan`), service: noop@internal, tls: {}}
+";
+    let proxy = start_with(routes);
+    let root_file = proxy.directory().write("root.crt", export(&proxy));
+    for host in ["127.0.0.8", "127.0.0.9", "c.lan", "d.lan"] {
+        eventually(host, || is_trusted(proxy.web(), host, &root_file));
+    }
+    proxy.replace_file("strict.yml", "tls: {options: {default: {sniStrict: true}}}");
+    eventually("sniStrict applies", || !is_trusted(proxy.web(), "127.0.0.8", &root_file));
+}
+
+#[test]
 fn restore_adds_the_root_of_the_backup_and_keeps_the_exported_one() {
     let source = start();
     let mut target = start();
@@ -68,9 +88,13 @@ fn empty_name_constraints_are_an_error() {
 }
 
 fn start() -> RunningProxy {
+    start_with(ROUTES)
+}
+
+fn start_with(routes: &str) -> RunningProxy {
     let resolver = json!({"local": {"nameConstraints": ["lan", "127.0.0.0/8"]}});
     let settings = json!({"certificatesResolvers": {"lan": resolver}});
-    ferrovia().with_data_dir().settings(settings).routes(ROUTES).start()
+    ferrovia().with_data_dir().settings(settings).routes(routes).start()
 }
 
 fn export(proxy: &RunningProxy) -> String {

@@ -11,6 +11,7 @@ use std::time::SystemTime;
 use rustls::SignatureScheme;
 use util::unix_seconds;
 
+use super::LOCAL_CA_ORGANIZATION;
 use crate::Certificate;
 use crate::certificate::KeyKind;
 use crate::host_map::{parent_domain, wildcard_parent};
@@ -24,6 +25,8 @@ pub(super) struct CertificateIndex {
     /// Keyed by the part after `*.`. The certificate name `*` has the empty key.
     by_wildcard_parent: HashMap<Box<str>, Candidates>,
     by_ip: HashMap<IpAddr, Candidates>,
+    /// The local CA's certificate with the most IP addresses and no hostname.
+    pub(super) ip_fallback: Option<Arc<Certificate>>,
 }
 
 /// The certificates for one name, the best first.
@@ -61,6 +64,11 @@ impl CertificateIndex {
                 false => duplicates.push(position),
             }
         }
+        index.ip_fallback = certificates
+            .iter()
+            .filter(|it| is_local_ip_certificate(it))
+            .max_by_key(|it| (is_valid_at(it, now), it.info().sans.len()))
+            .map(|it| Arc::clone(it));
         duplicates.sort_unstable();
         (index, duplicates)
     }
@@ -124,6 +132,12 @@ impl CertificateIndex {
                 .push(Arc::clone(certificate));
         }
     }
+}
+
+fn is_local_ip_certificate(certificate: &Certificate) -> bool {
+    let info = certificate.info();
+    info.issuer_name.organization == LOCAL_CA_ORGANIZATION
+        && info.sans.iter().all(|name| name.parse::<IpAddr>().is_ok())
 }
 
 fn is_valid_at(certificate: &Certificate, now: i64) -> bool {

@@ -22,6 +22,9 @@ use self::index::CertificateIndex;
 pub(crate) use self::self_signed::GENERATED_NAME_SUFFIX;
 use self::self_signed::SelfSignedCertificate;
 
+/// The organization in the subjects of a local CA.
+pub const LOCAL_CA_ORGANIZATION: &str = "Ferrovia local CA";
+
 /// The certificate store shared by all TLS options of a snapshot. Immutable.
 ///
 /// A server name matches a certificate with that name, or with its first label replaced by `*`.
@@ -131,6 +134,12 @@ impl CertificateStore {
     /// Finds the certificate for clients that connect to this address without SNI.
     pub fn find_by_ip(&self, local_ip: IpAddr) -> Option<&Arc<Certificate>> {
         self.served_index.find_by_ip(local_ip)
+    }
+
+    /// Returns the local CA's certificate for all its IP addresses, which replaces the self-signed
+    /// one for clients without SNI. Behind NAT, the local address is not the one that they expect.
+    pub(crate) fn ip_fallback(&self) -> Option<&Arc<Certificate>> {
+        self.served_index.ip_fallback.as_ref().filter(|_| self.configured_default().is_none())
     }
 
     /// Returns the default certificate.

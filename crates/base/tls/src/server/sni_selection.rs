@@ -175,7 +175,8 @@ impl ServerSettings {
         {
             return Err(HandshakeRejection::UnrecognizedName);
         }
-        Ok((options, None))
+        let fallback = options.certificates.ip_fallback().filter(|_| name.is_none());
+        Ok((options, fallback.map(|certificate| certificate.served_key())))
     }
 }
 
@@ -243,6 +244,7 @@ impl ServerSettings {
         };
         let found = name.as_deref().and_then(|name| certificates.find(name));
         let found = found.or_else(|| certificates.find_by_ip(address?));
+        let found = found.or_else(|| certificates.ip_fallback().filter(|_| name.is_none()));
         let is_default = found.is_none();
         let certificate = found.or_else(|| certificates.default_certificate())?;
         Some(ServedCertificate { certificate, is_default })

@@ -49,6 +49,7 @@ impl LocalCaProvider {
         let mut issuer = LeafIssuer::new(self.ca.store.clone());
         let mut published = None;
         loop {
+            let scanned_at = unix_now();
             let mut findings = self.create_missing_roots().await;
             let current = Arc::clone(&state.borrow_and_update());
             findings.extend(self.issue_for_routers(&mut issuer, &current));
@@ -73,7 +74,7 @@ impl LocalCaProvider {
                 signal = context.next_signal() => if signal == ProviderSignal::Stop { return Ok(()) },
                 changed = state.changed() => if changed.is_err() { return Ok(()) },
                 _ = records.changed() => {}
-                () = tokio::time::sleep(delay) => {}
+                () = wait_on_wall_clock(scanned_at, delay, unix_now) => {}
             }
         }
     }
@@ -148,6 +149,14 @@ impl Provider for LocalCaProvider {
     }
 }
 
+/// Waits until `delay` after `start`, or until the clock is set back before `start`. Timers notice
+/// neither a suspend nor a clock correction.
+async fn wait_on_wall_clock(start: u64, delay: Duration, now: impl Fn() -> u64) {
+    while (start..start + delay.as_secs()).contains(&now()) {
+        tokio::time::sleep(CLOCK_POLL_INTERVAL).await;
+    }
+}
+
 fn awaits_providers(state: &ControlPlaneState) -> bool {
     let has_delivered = |name: &str| state.updates.iter().any(|update| update.is_delivery_of(name));
     state.generation == 0 || state.providers.iter().any(|provider| !has_delivered(&provider.name))
@@ -206,5 +215,27 @@ const NEW_ROOT_HINT: &str =
     "for a new root, add a resolver with another name, install its root, and move the routers";
 const ROOT_EXPIRY_WARNING: u64 = 180 * DAY;
 const SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(20);
 /// How long a silent provider keeps certificates without a router in service.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn clock_jump_ends_the_wait_for_the_next_scan() {
+        let start = 200 * DAY;
+        for (corrected, expected) in
+            [(start, SCAN_INTERVAL), (300 * DAY, CLOCK_POLL_INTERVAL), (DAY, CLOCK_POLL_INTERVAL)]
+        {
+            let timer = tokio::time::Instant::now();
+            let now = || match timer.elapsed().as_secs() {
+                0 => start,
+                elapsed => corrected + elapsed,
+            };
+            wait_on_wall_clock(start, SCAN_INTERVAL, now).await;
+            assert_eq!(timer.elapsed().as_secs(), expected.as_secs());
+        }
+    }
+}

@@ -1,14 +1,15 @@
 //! The certificates that routers need from a local CA.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use config::{Diagnostic, DiagnosticObjectKind};
 use control::local_ca_names::issuing_resolver;
-use routing::compile::RuntimeStatus;
+use routing::compile::{CertificateUsage, RuntimeStatus};
 
 use super::x509::{DAY, permits};
 use crate::required_domains::{self, RequestedDomains};
-use crate::x509_and_csr::CoveredNames;
+use crate::x509_and_csr::{CoveredNames, covers};
 
 #[derive(Default)]
 pub(super) struct CertificateRequests {
@@ -44,7 +45,39 @@ impl CertificateRequests {
                 requests.accepted.insert(names);
             }
         }
+        for name in requests.hostnames_under_top_level_wildcards(runtime) {
+            if !covered.covers(&name) && rejection_reason(&name, constraints).is_none() {
+                requests.accepted.insert(vec![name]);
+            }
+        }
+        requests.add_ip_fallback();
         requests
+    }
+
+    /// Returns the hostnames that rely on a wildcard that clients reject, such as `*.lan`.
+    fn hostnames_under_top_level_wildcards(&self, runtime: &RuntimeStatus) -> Vec<String> {
+        let names = self.accepted.iter().flatten();
+        let wildcards: Vec<String> =
+            names.filter(|name| tls::is_top_level_wildcard(name)).cloned().collect();
+        if wildcards.is_empty() {
+            return Vec::new();
+        }
+        let requests = required_domains::unvalidated(runtime, |_| true);
+        let requested: BTreeSet<String> = requests.into_iter().flat_map(|it| it.names).collect();
+        let relies_on_wildcard =
+            |name: &&String| covers(&wildcards, name) && !requested.contains(*name);
+        CertificateUsage::new(runtime).names().filter(relies_on_wildcard).cloned().collect()
+    }
+
+    /// Adds one certificate for all IP addresses. Any client without SNI may get it, so it reveals
+    /// no hostname.
+    fn add_ip_fallback(&mut self) {
+        let names = self.accepted.iter().flatten();
+        let addresses: BTreeSet<String> =
+            names.filter(|name| name.parse::<IpAddr>().is_ok()).cloned().collect();
+        if !addresses.is_empty() {
+            self.accepted.insert(Vec::from_iter(addresses));
+        }
     }
 }
 

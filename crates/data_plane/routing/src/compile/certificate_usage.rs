@@ -46,6 +46,11 @@ impl<'a> CertificateUsage<'a> {
         usage
     }
 
+    /// Returns the hostnames and wildcards in rules and `tls.domains`.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.names.iter()
+    }
+
     /// Returns `true` if a router may serve one of a certificate's names.
     pub fn includes_any(&self, names: &[String]) -> bool {
         self.is_incomplete || names.iter().any(|name| self.includes(name))

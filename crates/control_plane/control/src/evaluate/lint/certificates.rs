@@ -61,7 +61,10 @@ impl Linter<'_> {
         for (position, certificate) in positions {
             let names = &certificate.info().server_names;
             // Certificates with duplicate names are reported elsewhere.
-            if seen.insert(names) && !names.iter().any(|name| hosts.matches(name)) {
+            if seen.insert(names)
+                && !is_from_local_ca(certificate)
+                && !names.iter().any(|name| hosts.matches(name))
+            {
                 let message =
                     format!("unused certificate: no TLS router matches {}", names.join(", "));
                 let hint = "remove it, or enable tls on the router that needs it";
@@ -240,6 +243,10 @@ impl TlsHostnames {
             None => self.exact.contains(name),
         }
     }
+}
+
+fn is_from_local_ca(certificate: &Certificate) -> bool {
+    local_ca_names::issuing_resolver(certificate.info()).is_some()
 }
 
 fn serves_tls(info: &RouterInfo) -> bool {
