@@ -1,6 +1,6 @@
 //! Simulates the TLS handshake, the connection and request validation at an entry point.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -38,7 +38,7 @@ impl Admission {
         let handshake = routes.filter(|_| parsed.is_tls).map(|routes| {
             let name = parsed.server_name();
             let (mut tls, options) =
-                simulate_handshake(&routes.tls, name.as_deref(), settings.address);
+                simulate_handshake(&routes.tls, parsed.host(), settings.address);
             let order = name.filter(|_| tls.is_default_certificate);
             let order =
                 order.and_then(|name| config.acme_orders.iter().find(|it| it.covers(&name)));
@@ -74,17 +74,23 @@ impl Admission {
 /// handshake is rejected.
 pub(crate) fn simulate_handshake(
     settings: &ServerSettings,
-    server_name: Option<&str>,
+    host: &str,
     local: SocketAddr,
 ) -> (TlsStep, Result<Arc<str>, HandshakeRejection>) {
-    let options = match settings.select(server_name, Some(local.ip())) {
+    let address = host.parse::<IpAddr>().ok();
+    let host = address
+        .map_or_else(|| host.trim_end_matches('.').to_ascii_lowercase(), |it| it.to_string());
+    // Clients send no SNI for an IP address.
+    let server_name = Some(host.as_str()).filter(|host| address.is_none() && !host.is_empty());
+    let local_ip = address.filter(|_| local.ip().is_unspecified()).unwrap_or(local.ip());
+    let options = match settings.select(server_name, Some(local_ip)) {
         ServerConfigSelection::Options { name, .. } => name,
         ServerConfigSelection::Refused(refusal) => {
             let why = rejection_message(refusal).to_owned();
             return (TlsStep { why, ..TlsStep::default() }, Err(refusal));
         }
     };
-    let shown = settings.served_certificate(server_name, Some(local.ip()));
+    let shown = settings.served_certificate(server_name, Some(local_ip));
     let name = server_name.unwrap_or("the IP address");
     let why = match &shown {
         None => "no certificate is available".to_owned(),
@@ -98,11 +104,14 @@ pub(crate) fn simulate_handshake(
     };
     let certificate = shown.map(|shown| {
         let info = shown.certificate.info();
+        // `why` already reports a default certificate for other names.
+        let name_error =
+            info.name_error(&host).filter(|_| !shown.is_default || info.matches(&host));
         CertificateSummary {
             subject: info.common_name.clone(),
             names: info.server_names.clone(),
             not_after: util::rfc3339::format(info.not_after),
-            trouble: validity_error(info),
+            trouble: validity_error(info).or(name_error),
         }
     });
     let tls = TlsStep {

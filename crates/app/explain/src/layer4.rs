@@ -233,8 +233,7 @@ impl ConnectionWalker<'_> {
                 );
             }
             ConnectionRouteMatch::Tcp(route) => {
-                let name = Some(client.hello.server_name).filter(|name| !name.is_empty());
-                self.trace_route(settings, route, name);
+                self.trace_route(settings, route);
             }
         }
     }
@@ -292,7 +291,7 @@ impl ConnectionWalker<'_> {
             hints.into_iter().map(|text| TroubleshootingHint { text, place: None }).collect();
     }
 
-    fn trace_route(&mut self, settings: &EntryPointSettings, route: &TcpRoute, name: Option<&str>) {
+    fn trace_route(&mut self, settings: &EntryPointSettings, route: &TcpRoute) {
         let named = self.config.runtime.tcp_routers.get(&*route.name);
         let named = named.map_or(&[][..], |info| &info.settings.middlewares);
         for (gate, name) in route.middlewares.iter().zip(named) {
@@ -313,8 +312,8 @@ impl ConnectionWalker<'_> {
                 ..TlsStep::default()
             }),
             TcpTlsMode::Ended(termination) => {
-                let address = settings.address;
-                Some(entry_point_checks::simulate_handshake(&termination.settings, name, address).0)
+                let (host, address) = (&self.explanation.request.host, settings.address);
+                Some(entry_point_checks::simulate_handshake(&termination.settings, host, address).0)
             }
         };
         self.trace_service(settings, &route.name, &route.service);

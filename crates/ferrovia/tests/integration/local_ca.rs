@@ -51,6 +51,16 @@ http:
     for host in ["127.0.0.8", "127.0.0.9", "c.lan", "d.lan"] {
         eventually(host, || is_trusted(proxy.web(), host, &root_file));
     }
+    for (host, is_rejected) in
+        [("127.0.0.8", false), ("127.0.0.7", true), ("d.lan", false), ("e.lan", true)]
+    {
+        let url = format!("https://{host}:{}/", proxy.web().port());
+        eventually(&url, || {
+            let report = run(&proxy, &["explain", &url]).expect("a report");
+            report.contains("the certificate matches")
+                && report.contains("clients reject") == is_rejected
+        });
+    }
     proxy.replace_file("strict.yml", "tls: {options: {default: {sniStrict: true}}}");
     eventually("sniStrict applies", || !is_trusted(proxy.web(), "127.0.0.8", &root_file));
 }

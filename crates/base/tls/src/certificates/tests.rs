@@ -436,3 +436,18 @@ fn certificates_load_from_a_directory() {
     check(&certificates, "b.org", Some(&b));
     assert!(certificates.files().contains(&PathBuf::from(folder)));
 }
+
+#[test]
+fn clients_reject_top_level_wildcards_and_common_names() {
+    let mut params = params(&["*.lan", "nas.lan", "*.home.arpa"]);
+    params.distinguished_name.push(rcgen::DnType::CommonName, "cn.test");
+    let certificates = load(vec![TestCa::new("ca").sign(&params).to_config_entry()]);
+    let check = |hostname, expected| {
+        let info = certificates.find(hostname).unwrap().info();
+        assert_eq!(info.name_error(hostname).as_deref(), expected);
+    };
+    check("nas.lan", None);
+    check("a.home.arpa", None);
+    check("a.lan", Some("has only the top-level wildcard *.lan for a.lan"));
+    check("cn.test", Some("lacks the subject alternative name cn.test"));
+}

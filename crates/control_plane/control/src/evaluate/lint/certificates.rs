@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use config::Cause;
 use config::decode_dynamic::ConfigObjectKind;
-use config::static_config::Cluster;
+use config::dynamic::RouterTls;
+use config::static_config::{Acme, Cluster};
 use config::suggest;
 use routing::compile::{CertificateUsage, ObjectStatus, RouterInfo};
-use routing::provider_of;
-use tls::{Certificate, CertificateInfo, CertificateStore};
+use routing::{provider_of, punycode};
+use tls::{Certificate, CertificateInfo, CertificateStore, is_top_level_wildcard};
 
 use super::{INGRESS_NGINX, Linter, is_user_defined, router_id};
 use crate::aggregate::{DEFAULT_TLS_NAME, ObjectId};
@@ -135,44 +136,79 @@ impl Linter<'_> {
     fn check_hostnames(&mut self, certificates: &CertificateStore) -> Option<TlsHostnames> {
         let mut hosts = TlsHostnames::default();
         let mut is_any = self.merged.configuration.tcp.routers.values().any(|r| r.tls.is_some());
-        let default = certificates.configured_default();
-        let mut missing = BTreeSet::new();
+        let requested = self.requested_names();
+        let mut findings = BTreeSet::new();
         for (name, info) in &self.runtime.routers {
             self.check_resolver(name, info);
             if !info.router.parent_refs.is_empty() || !serves_tls(info) {
                 continue;
             }
-            let Some(names) = info.rule.as_ref().and_then(|rule| rule.matched_hostnames()) else {
-                is_any = true;
-                continue;
-            };
-            for host in names {
-                let is_in_default =
-                    || default.is_some_and(|default| covers_host(default.info(), &host));
-                let is_missing = !host.starts_with("*.")
-                    && certificates.find(&host).is_none()
-                    && !is_in_default();
-                if is_missing
-                    && is_user_defined(name)
-                    && !uses_resolver(info)
-                    && self.expects_certificate(name, info)
-                {
-                    missing.insert((self.merged.configured_name(name), host.clone()));
-                }
+            let names = info.rule.as_ref().and_then(|rule| rule.matched_hostnames());
+            is_any |= names.is_none();
+            let mut problems = Vec::from_iter(wildcard_problem(info, names.as_deref()));
+            for host in names.into_iter().flatten() {
+                let is_requested =
+                    self.leaves_hostnames_to_resolver(info) || requested.matches(&host);
+                problems.extend(hostname_problem(certificates, info, &host, is_requested));
                 hosts.add(host);
             }
+            if !problems.is_empty() && is_user_defined(name) && self.expects_certificate(name, info)
+            {
+                let name = self.merged.configured_name(name);
+                findings.extend(problems.into_iter().map(|problem| (name, problem)));
+            }
         }
-        self.report_missing_certificates(&missing, default.is_some());
+        for (name, (message, hint)) in findings {
+            self.report("host-without-certificate", &router_id(name), "rule", message, hint);
+        }
         (!is_any).then_some(hosts)
+    }
+
+    /// Returns the names that resolvers will cover. All routers of a hostname share its certificate.
+    fn requested_names(&self) -> TlsHostnames {
+        let resolvers = &self.static_configuration.certificates_resolvers;
+        let exists = |resolver: &str| self.is_data_node() || resolvers.contains_key(resolver);
+        let mut requested = TlsHostnames::default();
+        for request in self.runtime.certificate_requests(exists) {
+            let allows_wildcards = self
+                .acme_settings(request.resolver)
+                .is_none_or(|acme| acme.dns_challenge.is_some() || acme.on_demand.is_some());
+            if allows_wildcards || !request.names.iter().any(|name| name.starts_with("*.")) {
+                for name in &request.names {
+                    requested.add(punycode::to_ascii(name.trim().trim_end_matches('.')));
+                }
+            }
+        }
+        requested
+    }
+
+    /// Returns `true` if the router's resolver either covers all its hostnames or has a finding.
+    fn leaves_hostnames_to_resolver(&self, info: &RouterInfo) -> bool {
+        tls_with_resolver(info).is_some_and(|tls| {
+            tls.domains.is_empty()
+                || !self
+                    .static_configuration
+                    .certificates_resolvers
+                    .contains_key(&tls.cert_resolver)
+                || self.acme_settings(&tls.cert_resolver).is_some_and(|it| it.on_demand.is_some())
+        })
+    }
+
+    fn acme_settings(&self, resolver: &str) -> Option<&Acme> {
+        self.static_configuration.certificates_resolvers.get(resolver)?.acme.as_ref()
+    }
+
+    fn is_data_node(&self) -> bool {
+        self.static_configuration.cluster.as_ref().is_some_and(Cluster::is_data_node)
     }
 
     /// Reports a router that refers to an unknown certificate resolver.
     fn check_resolver(&mut self, name: &str, info: &RouterInfo) {
-        let Some(tls) = info.router.tls.as_ref().filter(|tls| !tls.cert_resolver.is_empty()) else {
+        let Some(tls) = tls_with_resolver(info) else {
             return;
         };
         // A data node uses the resolvers of its control nodes.
-        if self.static_configuration.cluster.as_ref().is_some_and(Cluster::is_data_node) {
+        if self.is_data_node() {
             return;
         }
         let known = &self.static_configuration.certificates_resolvers;
@@ -195,26 +231,58 @@ impl Linter<'_> {
             );
         }
     }
-
-    fn report_missing_certificates(
-        &mut self,
-        missing: &BTreeSet<(&str, String)>,
-        has_default: bool,
-    ) {
-        let instead = if has_default {
-            "get the default certificate, which does not cover this hostname"
-        } else {
-            "get a self-signed certificate, which browsers reject"
-        };
-        for (name, host) in missing {
-            let message = format!("no certificate matches {host}: clients {instead}");
-            let hint = "add one to tls.certificates, or set tls.certResolver on the router";
-            self.report("host-without-certificate", &router_id(name), "rule", message, hint);
-        }
-    }
 }
 
-/// The hostnames served over TLS.
+/// Returns a message and a hint if clients would reject the certificate that they get for `host`.
+fn hostname_problem(
+    certificates: &CertificateStore,
+    router: &RouterInfo,
+    host: &str,
+    is_requested: bool,
+) -> Option<(String, &'static str)> {
+    if host.starts_with("*.") {
+        return None;
+    }
+    let default = certificates.configured_default();
+    let served = match certificates.find(host) {
+        // The local CA adds a certificate where its wildcard does not suffice.
+        Some(certificate) if is_from_local_ca(certificate) => return None,
+        None if is_requested => return None,
+        found => found.or(default.filter(|default| default.info().matches(host))),
+    };
+    if let Some(served) = served {
+        let error = served.info().name_error(host)?;
+        let hint = "replace it with one that lists the hostname";
+        return Some((format!("clients reject the certificate, which {error}"), hint));
+    }
+    let instead = match default {
+        Some(_) => "the default certificate, which does not cover this hostname",
+        None => "a self-signed certificate, which browsers reject",
+    };
+    let hint = match tls_with_resolver(router) {
+        Some(_) => "the resolver orders only tls.domains; correct or remove that list",
+        None => "add one to tls.certificates, or set tls.certResolver on the router",
+    };
+    Some((format!("no certificate matches {host}: clients get {instead}"), hint))
+}
+
+/// Returns a message and a hint if a router requests a wildcard such as `*.lan` for hostnames that
+/// its rule does not list.
+fn wildcard_problem(
+    router: &RouterInfo,
+    hostnames: Option<&[String]>,
+) -> Option<(String, &'static str)> {
+    let domains = tls_with_resolver(router)?.domains.iter();
+    let mut names = domains.flat_map(|domain| domain.sans.iter().chain([&domain.main]));
+    let wildcard = match hostnames {
+        Some(hostnames) => hostnames.iter().find(|name| is_top_level_wildcard(name)),
+        None => names.find(|name| is_top_level_wildcard(name)),
+    }?;
+    let hint = "list the hostnames in the rule, or use a domain with two labels, such as home.arpa";
+    Some((format!("clients reject a certificate for the top-level wildcard {wildcard}"), hint))
+}
+
+/// A set of hostnames and wildcards.
 #[derive(Default)]
 struct TlsHostnames {
     exact: HashSet<String>,
@@ -253,14 +321,9 @@ fn serves_tls(info: &RouterInfo) -> bool {
     info.status != ObjectStatus::Disabled && info.router.tls.is_some()
 }
 
-/// Returns `true` if the router uses a certificate resolver.
-fn uses_resolver(info: &RouterInfo) -> bool {
-    info.router.tls.as_ref().is_some_and(|tls| !tls.cert_resolver.is_empty())
-}
-
-fn covers_host(info: &CertificateInfo, host: &str) -> bool {
-    let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
-    info.server_names.iter().any(|name| name == host || Some(name) == wildcard.as_ref())
+/// Returns the router's TLS settings if they name a certificate resolver.
+fn tls_with_resolver(info: &RouterInfo) -> Option<&RouterTls> {
+    info.router.tls.as_ref().filter(|tls| !tls.cert_resolver.is_empty())
 }
 
 /// Formats a duration in one unit, such as `3 days` or `5 hours`.

@@ -100,3 +100,26 @@ fn lint_accepts_https_port_80_with_srv_or_client_port_and_flags_zero_tcp_weight(
     assert!(codes("http", "Path(`/`)", "url: 'https://b:80', useClientPort: true").is_empty());
     assert_eq!(codes("tcp", "HostSNI(`*`)", "address: 'b:1', weight: 0"), ["no-server"]);
 }
+
+#[test]
+fn routers_share_the_certificates_that_resolvers_will_issue() {
+    let resolvers = "{lan: {local: {}}, le: {acme: {tlsChallenge: {}}}}";
+    let settings = format!("{WEB}\ncertificatesResolvers: {resolvers}");
+    let check = |host: &str, tls: &str, expected: usize| {
+        let text = format!(
+            "http: {{routers: {{\
+             a: {{rule: 'Host(`{host}`)', service: noop@internal, tls: {{{tls}}}}}, \
+             b: {{rule: 'Host(`a.b.test`) && Path(`/`)', service: noop@internal, tls: {{}}}}}}}}"
+        );
+        let mut found = advice(&settings, &text);
+        found.retain(|it| it.code == "host-without-certificate");
+        assert_eq!(found.len(), expected, "{host}, {tls}: {found:?}");
+    };
+    check("a.b.test", "certResolver: le", 0);
+    check("c.b.test", "certResolver: le", 1);
+    check("a.b.test", "certResolver: unknown", 1);
+    check("c.b.test", "certResolver: lan, domains: [{main: '*.B.test'}]", 0);
+    check("c.b.test", "certResolver: le, domains: [{main: '*.b.test'}]", 2);
+    check("a.b.test", "certResolver: lan, domains: [{main: b.test}]", 2);
+    check("*.test", "certResolver: lan", 2);
+}
