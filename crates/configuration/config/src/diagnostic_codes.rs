@@ -108,6 +108,7 @@ pub const CODES: &[&str] = &[
     "missing-access-control",
     "configuration-drift",
     "scheme-of-other-port",
+    "no-server-in-zone",
     // Certificates.
     "unknown-certificate-resolver",
     "certificate-resolver",

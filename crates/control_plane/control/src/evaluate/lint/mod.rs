@@ -17,6 +17,7 @@ mod symlinks;
 #[cfg(test)]
 mod tests;
 mod unused;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -49,6 +50,7 @@ impl EvaluatedConfig {
         advisor.check_unused();
         advisor.check_chains();
         advisor.check_services();
+        advisor.check_zones();
         advisor.check_scripts();
         advisor.check_symlinks();
         advisor.check_nginx_services();
