@@ -182,10 +182,15 @@ impl<T: OtlpRecord> BatchExporter<T> {
             }
         }
         let deadline = Instant::now() + BATCH_DELAY;
-        while self.pending_records.len() < FLUSH_THRESHOLD_RECORDS {
+        let size = |records: &[T]| records.iter().map(T::estimated_size).sum::<usize>();
+        let mut bytes = size(&self.pending_records);
+        while self.pending_records.len() < FLUSH_THRESHOLD_RECORDS && bytes < BATCH_TARGET_BYTES {
             tokio::select! {
                 records = self.receiver.recv() => match records {
-                    Some(records) => self.pending_records.extend(records),
+                    Some(records) => {
+                        bytes += size(&records);
+                        self.pending_records.extend(records);
+                    }
                     None => return true,
                 },
                 () = sleep_until(deadline) => return true,
@@ -279,3 +284,32 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 /// Upper bound on a retry delay requested by the collector.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5 * 60);
 const DROP_REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    struct LargeRecord;
+
+    impl OtlpRecord for LargeRecord {
+        fn estimated_size(&self) -> usize {
+            BATCH_TARGET_BYTES / 2
+        }
+
+        fn build_request(_: Vec<Self>, _: &OtlpProcessIdentity) -> impl prost::Message {}
+    }
+
+    #[tokio::test]
+    async fn batch_that_is_full_by_size_does_not_wait() {
+        let (queue, mut exporter) =
+            BatchExporter::for_logs("records", &OtlpLog::default(), "1").expect("valid settings");
+        let mut context = Context::from_waker(Waker::noop());
+        for is_full in [false, true] {
+            queue.enqueue(vec![LargeRecord]);
+            assert_eq!(pin!(exporter.wait_for_batch()).poll(&mut context).is_ready(), is_full);
+        }
+    }
+}
