@@ -6,6 +6,9 @@
 //! buffers. It is therefore given a window that never limits. This filter announces a small one
 //! instead, drops the crate's WINDOW_UPDATE frames for streams, and sends its own. It can go once
 //! `h2` can size the window of one stream.
+//!
+//! `h2` also closes a connection at its 101st DATA frame without data, however long it has worked.
+//! Servers send those as padding or to flush, so the filter gives them a type that `h2` ignores.
 
 use std::collections::VecDeque;
 
@@ -28,9 +31,10 @@ pub struct Http2CreditFilter {
     streams: VecDeque<StreamCredit>,
     /// Streams and their increments, not yet in `output`.
     grants: Vec<(u32, u32)>,
-    /// The start of the incoming frame: its header, and its pad length if it has one.
-    incoming_start: [u8; HEAD_LENGTH + 1],
-    incoming_start_length: usize,
+    /// Incoming bytes from the start of a frame that a read has split.
+    held_input: BytesMut,
+    /// Inspected bytes, which the client must get before any further bytes of the server.
+    pub input: BytesMut,
     /// The rest of the incoming frame.
     skipped_bytes: usize,
     has_server_replied: bool,
@@ -61,8 +65,8 @@ impl Http2CreditFilter {
             last_opened_stream: 0,
             streams: VecDeque::new(),
             grants: Vec::new(),
-            incoming_start: [0; _],
-            incoming_start_length: 0,
+            held_input: BytesMut::new(),
+            input: BytesMut::new(),
             skipped_bytes: 0,
             has_server_replied: false,
             small_frame_count: 0,
@@ -94,6 +98,8 @@ impl Http2CreditFilter {
         self.grants.retain(|&(id, bytes)| {
             if let Ok(index) = self.streams.binary_search_by_key(&id, |stream| stream.id) {
                 self.streams[index].bytes += bytes;
+                put_window_update(&mut self.output, id, bytes);
+            } else if id == CONNECTION {
                 put_window_update(&mut self.output, id, bytes);
             }
             id > self.last_opened_stream
@@ -132,40 +138,51 @@ impl Http2CreditFilter {
         self.passed_bytes -= count;
     }
 
-    /// Inspects the server's bytes. The client validates the frames.
+    /// Inspects the server's bytes, and returns how many the client may read at once. The others
+    /// appear in `input`. The client validates the frames.
     ///
     /// # Errors
     /// If the server ignores the window of a stream.
-    pub fn handle_incoming(&mut self, mut bytes: &[u8]) -> Result<(), Http2ErrorCode> {
-        while bytes.len() > self.skipped_bytes {
-            bytes = &bytes[std::mem::take(&mut self.skipped_bytes)..];
-            let known = self.incoming_start_length;
-            let count = (HEAD_LENGTH - known).max(1).min(bytes.len());
-            self.incoming_start[known..known + count].copy_from_slice(&bytes[..count]);
-            self.incoming_start_length += count;
-            bytes = &bytes[count..];
-            let start = &self.incoming_start[..self.incoming_start_length];
-            let Some(head) = FrameHead::parse(start) else { continue };
-            let pad_length = start.get(HEAD_LENGTH).copied();
-            if pad_length.is_some()
-                || head.kind != DATA
-                || !head.has_flag(PADDED)
-                || head.length == 0
-            {
-                self.skipped_bytes = HEAD_LENGTH + head.length - start.len();
-                self.incoming_start_length = 0;
-                self.record_incoming(head, pad_length)?;
-            }
+    pub fn handle_incoming(&mut self, bytes: &mut [u8]) -> Result<usize, Http2ErrorCode> {
+        if self.held_input.is_empty() {
+            let count = self.inspect_incoming(bytes)?;
+            self.held_input.extend_from_slice(&bytes[count..]);
+            return Ok(count);
         }
-        self.skipped_bytes -= bytes.len();
-        Ok(())
+        let mut joined = std::mem::take(&mut self.held_input);
+        joined.extend_from_slice(bytes);
+        let count = self.handle_incoming(&mut joined)?;
+        joined.truncate(count);
+        self.input = joined;
+        Ok(0)
     }
 
-    fn record_incoming(
-        &mut self,
-        head: FrameHead,
-        pad_length: Option<u8>,
-    ) -> Result<(), Http2ErrorCode> {
+    /// Returns the length up to the first frame whose header or pad length is incomplete.
+    fn inspect_incoming(&mut self, bytes: &mut [u8]) -> Result<usize, Http2ErrorCode> {
+        let mut start = std::mem::take(&mut self.skipped_bytes);
+        while start < bytes.len() {
+            let frame = &mut bytes[start..];
+            let Some(head) = FrameHead::parse(frame) else { return Ok(start) };
+            let mut padding = 0;
+            if head.kind == DATA && head.has_flag(PADDED) && head.length > 0 {
+                let Some(pad_length) = frame.get(HEAD_LENGTH) else { return Ok(start) };
+                padding = 1 + usize::from(*pad_length);
+            }
+            self.record_incoming(head, padding)?;
+            let is_empty =
+                head.kind == DATA && head.length == padding && !head.has_flag(END_STREAM);
+            if is_empty && (1..=self.last_opened_stream).contains(&head.stream) {
+                frame[..HEAD_LENGTH]
+                    .copy_from_slice(&FrameHead { kind: IGNORED, ..head }.to_bytes());
+                self.refund_padding(CONNECTION, padding);
+            }
+            start += HEAD_LENGTH + head.length;
+        }
+        self.skipped_bytes = start - bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn record_incoming(&mut self, head: FrameHead, padding: usize) -> Result<(), Http2ErrorCode> {
         self.has_server_replied |= head.stream != 0 || head.kind == SETTINGS && head.has_flag(ACK);
         let Some(index) = self.find(head.stream) else { return Ok(()) };
         if head.kind == RST_STREAM
@@ -173,16 +190,20 @@ impl Http2CreditFilter {
         {
             self.streams.remove(index);
         } else if head.kind == DATA {
-            self.small_frame_count += usize::from(head.length <= SMALL_FRAME_BYTES_MAX);
+            self.small_frame_count += usize::from(head.length <= SMALL_FRAME_BYTES_MAX + padding);
             let credit = &mut self.streams[index].bytes;
             *credit =
                 credit.checked_sub(head.length as u32).ok_or(Http2ErrorCode::FlowControlError)?;
-            // Padding takes credit, and no reader consumes it.
-            if let Some(pad_length) = pad_length {
-                self.grant(head.stream, 1 + u32::from(pad_length));
-            }
+            self.refund_padding(head.stream, padding);
         }
         Ok(())
+    }
+
+    /// Padding takes credit, and no reader consumes it.
+    fn refund_padding(&mut self, stream: u32, padding: usize) {
+        if padding > 0 {
+            self.grant(stream, padding as u32);
+        }
     }
 
     fn find(&self, id: u32) -> Option<usize> {
@@ -204,6 +225,10 @@ impl Http2CreditFilter {
 
 /// Up to this size, `h2` holds more for a frame than its payload.
 const SMALL_FRAME_BYTES_MAX: usize = 256;
+/// A frame type without a meaning (RFC 9113, 5.5).
+const IGNORED: u8 = 0xff;
+/// The stream ID of the whole connection.
+const CONNECTION: u32 = 0;
 const PREFACE_LENGTH: usize = 24;
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 /// Simple servers send a response without counting. That works up to this size.
@@ -261,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn window_update_refunds_padding_and_is_not_sent_for_closed_streams() {
+    fn empty_frames_are_hidden_and_padding_is_refunded_but_closed_streams_get_no_credit() {
         let incoming = [
             frame(DATA, PADDED, 1, &[2, b'x', 0, 0]),
             frame(DATA, END_STREAM, 3, b""),
@@ -272,11 +297,21 @@ mod tests {
         let reset = frame(RST_STREAM, 0, 9, &[0; 4]);
         for step in 1..60 {
             let mut filter = with_streams(&[1, 3, 5, 7, 9]);
-            assert!(
-                incoming.concat().chunks(step).all(|read| filter.handle_incoming(read).is_ok())
+            let mut received = Vec::new();
+            for read in incoming.concat().chunks_mut(step) {
+                let count = filter.handle_incoming(read).expect("valid frames");
+                received.extend_from_slice(&read[..count]);
+                received.extend(filter.input.split());
+            }
+            assert_eq!(
+                received,
+                [incoming[..4].concat(), frame(IGNORED, PADDED, 1, &[0])].concat()
             );
             [3, 5, 7, 9].into_iter().for_each(|id| filter.grant(id, 10));
-            assert_eq!(send(&mut filter, &reset, step), [&reset[..], &update(1, 4)].concat());
+            assert_eq!(
+                send(&mut filter, &reset, step),
+                [&reset[..], &update(1, 4), &update(0, 1)].concat()
+            );
             assert_eq!((filter.streams.len(), filter.grants.len()), (1, 0));
         }
     }
@@ -284,17 +319,17 @@ mod tests {
     #[test]
     fn acknowledged_settings_count_as_a_reply_but_the_servers_own_do_not() {
         let mut filter = with_streams(&[]);
-        let preface = [frame(SETTINGS, 0, 0, &[]), update(0, 5)].concat();
-        filter.handle_incoming(&preface).expect("valid frames");
+        let mut preface = [frame(SETTINGS, 0, 0, &[]), update(0, 5)].concat();
+        filter.handle_incoming(&mut preface).expect("valid frames");
         assert!(!filter.has_server_replied());
-        filter.handle_incoming(&frame(SETTINGS, ACK, 0, &[])).expect("a valid frame");
+        filter.handle_incoming(&mut frame(SETTINGS, ACK, 0, &[])).expect("a valid frame");
         assert!(filter.has_server_replied());
     }
 
     #[test]
     fn upstream_data_far_beyond_flow_control_window_is_an_error() {
         let mut filter = with_streams(&[1]);
-        let data = frame(DATA, 0, 1, &[0; 16 << 10]);
-        assert_eq!((0..99).take_while(|_| filter.handle_incoming(&data).is_ok()).count(), 64);
+        let mut data = frame(DATA, 0, 1, &[0; 16 << 10]);
+        assert_eq!((0..99).take_while(|_| filter.handle_incoming(&mut data).is_ok()).count(), 64);
     }
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
-use bytes::Buf;
+use bytes::{Buf, BytesMut};
 use codec::http2::{Http2CreditFilter, Http2FilterVerdict};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -221,16 +221,32 @@ impl AsyncRead for MonitoredSocket {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let state = &mut *self.lock();
-        ready!(self.poll_readers(state));
-        ready!(state.throttle.poll_ready(state.byte_count, context));
-        ready!(state.socket.poll_read_into(context, buffer))?;
-        let bytes = &buffer.filled()[before..];
-        state.record_read(bytes);
-        let checked = state.credit_filter.handle_incoming(bytes);
-        if state.round_trip.is_none() && state.credit_filter.has_server_replied() {
-            state.round_trip = Some(state.opened_at.elapsed());
+        while state.credit_filter.input.is_empty() {
+            ready!(self.poll_readers(state));
+            ready!(state.throttle.poll_ready(state.byte_count, context));
+            ready!(state.socket.poll_read_into(context, buffer))?;
+            let bytes = &mut buffer.filled_mut()[before..];
+            let is_eof = bytes.is_empty();
+            state.record_read(bytes);
+            let count = state
+                .credit_filter
+                .handle_incoming(bytes)
+                .map_err(|_| io::Error::other("the server ignores HTTP/2 flow control"))?;
+            buffer.set_filled(before + count);
+            if state.round_trip.is_none() && state.credit_filter.has_server_replied() {
+                state.round_trip = Some(state.opened_at.elapsed());
+            }
+            if count > 0 || is_eof {
+                return Poll::Ready(Ok(()));
+            }
         }
-        Poll::Ready(checked.map_err(|_| io::Error::other("the server ignores HTTP/2 flow control")))
+        let input = &mut state.credit_filter.input;
+        buffer.put_slice(&input.split_to(input.len().min(buffer.remaining())));
+        if input.is_empty() {
+            // Otherwise the allocation would live as long as the connection.
+            *input = BytesMut::new();
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

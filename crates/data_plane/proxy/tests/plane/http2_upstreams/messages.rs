@@ -219,3 +219,21 @@ fn fragmented_headers_and_empty_data_frames_are_accepted() {
     frames.data(stream, b"", true);
     assert_eq!(client.answer().text(), "ab");
 }
+
+#[test]
+fn frames_without_data_do_not_close_the_connection() {
+    const PADDED: u8 = 8;
+    let server = Server::start();
+    let rig = rig(&server);
+    let mut client = rig.client_sending(get("/"));
+    let mut frames = Frames::accept(&server, &[]);
+    let stream = frames.request();
+    frames.head(stream, 200, &[], false);
+    for _ in 0..200 {
+        frames.send(DATA, PADDED, stream, &[2, 0, 0]);
+        frames.send(DATA, PADDED, stream, &[1, b'x', 0]);
+        frames.data(stream, b"", false);
+    }
+    frames.data(stream, b"", true);
+    assert_eq!(client.answer().text(), "x".repeat(200));
+}
