@@ -67,6 +67,8 @@ pub enum BodyFrame {
 pub enum BodyError {
     #[error("the peer closed or reset the connection mid-body")]
     Cut,
+    #[error("the upstream's stream was reset mid-body")]
+    StreamReset,
     #[error("the client disconnected mid-request")]
     ClientLeft,
     #[error("the server was marked down mid-body")]

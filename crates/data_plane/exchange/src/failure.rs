@@ -9,7 +9,7 @@ impl BodyError {
     /// Returns the failure reason for a request whose body failed with this error.
     pub fn request_failure_reason(self) -> ReasonCode {
         match self {
-            Self::Cut | Self::ClientLeft => ReasonCode::ClientGone,
+            Self::Cut | Self::StreamReset | Self::ClientLeft => ReasonCode::ClientGone,
             Self::TimedOut => ReasonCode::ClientTimeout,
             Self::UpstreamTimedOut(reason) => reason,
             Self::ServerDown => ReasonCode::ServerMarkedDown,

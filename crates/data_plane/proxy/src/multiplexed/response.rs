@@ -9,7 +9,7 @@ use ::exchange::{Body, BodyError, BodyFrame, Response};
 use bytes::{Bytes, BytesMut};
 use header_list::HeaderList;
 use http::StatusCode;
-use http::header::{CONTENT_LENGTH, DATE, HeaderValue};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, HeaderName, HeaderValue};
 use util::memory_pressure::MemoryPressure;
 
 use crate::http::client_connection_state::ClientContext;
@@ -61,6 +61,7 @@ pub(crate) async fn send<C: StreamProtocol>(
     let end_stream = response.body.is_empty();
     let head_result = stream.begin_response(response.status, &headers, end_stream);
     stream.classify_response(&headers, length);
+    let is_grpc = length.is_none() && is_grpc(&headers);
     worker.header_pool.put(headers);
     if head_result.is_err() {
         stream.transfer_stats.record_abort(BodyError::Cut);
@@ -99,8 +100,28 @@ pub(crate) async fn send<C: StreamProtocol>(
     match sent {
         Ok(()) => SendOutcome::Whole,
         Err(_) if is_disconnected => SendOutcome::Gone,
+        Err(BodyError::Cut | BodyError::ServerDown) if is_grpc => send_grpc_unavailable(stream),
         Err(_) => SendOutcome::Cut,
     }
+}
+
+/// Returns `false` for gRPC-Web, which has its status in the body.
+fn is_grpc(headers: &HeaderList) -> bool {
+    let suffix =
+        headers.get(CONTENT_TYPE).and_then(|it| it.as_bytes().strip_prefix(b"application/grpc"));
+    matches!(suffix, Some([] | [b'+' | b';', ..]))
+}
+
+/// Ends a call whose upstream connection is lost. Clients reconnect on UNAVAILABLE, but they report
+/// a reset as INTERNAL, and give up.
+#[cold]
+fn send_grpc_unavailable<C: StreamProtocol>(stream: &Stream<C>) -> SendOutcome {
+    let mut trailers = HeaderList::default();
+    for (name, value) in [("grpc-status", "14"), ("grpc-message", "upstream connection lost")] {
+        trailers.append(HeaderName::from_static(name), HeaderValue::from_static(value));
+    }
+    stream.transfer_stats.record_trailers(&trailers);
+    stream.send_trailers(&trailers).map_or(SendOutcome::Gone, |()| SendOutcome::Whole)
 }
 
 fn can_send_at_once<C: StreamProtocol>(

@@ -174,7 +174,10 @@ impl BodyStream for Http2ResponseBody {
         if matches!(frame, None | Some(Err(_) | Ok(BodyFrame::Trailers(_)))) {
             self.slot = None;
         }
-        Poll::Ready(frame.map(|frame| frame.map_err(|_| BodyError::Cut)))
+        let classify = |error: h2::Error| {
+            if error.is_reset() { BodyError::StreamReset } else { BodyError::Cut }
+        };
+        Poll::Ready(frame.map(|frame| frame.map_err(classify)))
     }
 
     fn remaining(&self) -> Option<u64> {

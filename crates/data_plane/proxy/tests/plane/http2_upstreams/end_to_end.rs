@@ -102,3 +102,30 @@ fn upstream_reset_mid_body_resets_client_stream() {
         assert!(streamed.reset.is_some(), "after {code}: {streamed:?}");
     }
 }
+
+#[test]
+fn only_a_grpc_call_that_loses_its_connection_ends_with_trailers() {
+    for (content_type, is_reset, has_trailers) in [
+        ("application/grpc", false, true),
+        ("application/grpc+proto", false, true),
+        ("application/grpc", true, false),
+        ("application/grpc-web", false, false),
+        ("text/plain", false, false),
+    ] {
+        let (server, _rig, mut client) = start();
+        client.send(encode_get_request(1, "/"));
+        let mut frames = Frames::accept(&server, &[]);
+        let stream = frames.request();
+        frames.head(stream, 200, &[("content-type", content_type)], false);
+        frames.data(stream, &[0; 5], false);
+        client.until(DATA).expect("a message");
+        if is_reset {
+            frames.reset(stream, INTERNAL_ERROR);
+        } else {
+            drop(frames);
+        }
+        let end = std::iter::from_fn(|| client.next()).find(|frame| frame.stream_id == 1);
+        let expected = if has_trailers { HEADERS } else { RST_STREAM };
+        assert_eq!(end.map(|frame| frame.kind), Some(expected), "{content_type}");
+    }
+}
