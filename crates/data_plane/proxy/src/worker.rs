@@ -102,6 +102,13 @@ impl Worker {
         Arc::clone(self.snapshot.borrow_mut().load())
     }
 
+    /// Returns the active configuration, unless it is still `known`.
+    pub(crate) fn snapshot_after(&self, known: &RoutingSnapshot) -> Option<Arc<RoutingSnapshot>> {
+        let mut cache = self.snapshot.borrow_mut();
+        let active = cache.load();
+        (!std::ptr::eq(&**active, known)).then(|| Arc::clone(active))
+    }
+
     /// How many workers there are.
     pub(crate) fn worker_count(&self) -> usize {
         self.workers.worker_count()

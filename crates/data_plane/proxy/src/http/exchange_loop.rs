@@ -12,7 +12,7 @@ use ::exchange::{
 };
 use http::StatusCode;
 use routing::{
-    Failover, FilesWithScripts, LoadBalancer, Mirroring, NginxService, PickContext, RouteTarget,
+    Failover, FilesWithScripts, LoadBalancer, Mirroring, NginxService, RouteTarget,
     RoutingSnapshot, Service, ServiceKind,
 };
 use telemetry::{AccessRecord, ReasonCode};
@@ -35,7 +35,7 @@ use crate::upstream::attempt::{AttemptHistory, ParentService};
 use crate::visits::{self, Responder};
 use crate::worker::Worker;
 
-/// Produces the response to a client's request. The exchange uses one snapshot throughout.
+/// Produces the response to a client's request. Its route and middlewares are from one snapshot.
 pub(crate) async fn run(
     context: &ClientContext<'_>,
     client: ClientSide<'_>,
@@ -86,6 +86,7 @@ pub(crate) async fn run(
     }
     let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
     let mut driver = ExchangeDriver::new(worker, downstream, RouteHop::Route(route));
+    driver.origin = Some((snapshot, route));
     driver.enter_hop(driver.hop, exchange);
     driver.run_to_completion(exchange).await;
     if exchange.response.is_interstitial {
@@ -143,6 +144,10 @@ pub(super) struct ExchangeDriver<'s> {
     pub(super) worker: &'s Rc<Worker>,
     pub(super) downstream: Downstream<'s>,
     pub(super) chain: MiddlewareChain<'s>,
+    /// Where a client's request was routed.
+    pub(super) origin: Option<(&'s RoutingSnapshot, &'s routing::Route)>,
+    /// The request may have waited since then.
+    pub(super) has_waited: bool,
     /// The current router or service.
     pub(super) hop: RouteHop<'s>,
     /// Number of stages that have passed the request.
@@ -182,6 +187,8 @@ impl<'s> ExchangeDriver<'s> {
             downstream,
             chain: MiddlewareChain::default(),
             hop,
+            origin: None,
+            has_waited: false,
             passed_stage_count: 0,
             attempts: AttemptHistory::default(),
             retried_servers: Vec::new(),
@@ -219,6 +226,7 @@ impl<'s> ExchangeDriver<'s> {
                 self.retried_servers.extend(self.last_server_id);
             }
             (self.attempts, self.is_status_retry) = Default::default();
+            self.has_waited = true;
             match retry_action {
                 RetryAction::Repeat => self.prepare_repeat(exchange),
                 RetryAction::Service(service) => {
@@ -274,6 +282,7 @@ impl<'s> ExchangeDriver<'s> {
                     }
                     Stage::Sync { middleware, .. } => middleware.on_request(exchange, state),
                     Stage::Async { middleware, .. } => {
+                        self.has_waited = true;
                         let phase = middleware.on_request(exchange, state);
                         let outcome = self.downstream.cancel_on_disconnect(phase).await;
                         outcome.unwrap_or_else(|failure| end_with_failure(exchange, failure))
@@ -345,6 +354,7 @@ impl<'s> ExchangeDriver<'s> {
                 }
                 Action::Answer(response, reason) => Err((response, reason)),
             };
+            self.has_waited = true;
             match entered {
                 Ok((service, interceptor)) => {
                     self.chain.interceptors.extend(interceptor);
@@ -464,21 +474,6 @@ impl<'s> ExchangeDriver<'s> {
             self.hop = RouteHop::Service(parent.service);
             self.chain.sticky_cookies.truncate(parent.cookie_count);
             self.chain.interceptors.truncate(parent.interceptor_count);
-        }
-    }
-
-    pub(super) fn pick_context<'a>(&self, request: &'a Request) -> PickContext<'a>
-    where
-        's: 'a,
-    {
-        let client_ip = request
-            .balancing_key()
-            .unwrap_or_else(|| self.downstream.connection.peer_ip.as_bytes());
-        PickContext {
-            headers: &request.headers,
-            client_ip,
-            hash_key: None,
-            now: self.worker.clock.coarse_now(),
         }
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod chain;
 pub(crate) mod client_address;
 mod client_auth;
 pub(crate) mod client_connection_state;
+mod current_service;
 pub(crate) mod exchange_client;
 pub(crate) mod exchange_loop;
 mod failover_and_mirroring;

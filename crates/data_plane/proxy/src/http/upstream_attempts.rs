@@ -120,6 +120,7 @@ impl<'s> ExchangeDriver<'s> {
     fn discard_failure(&mut self, exchange: &mut Exchange) {
         self.attempts.failed.extend(self.last_server_id);
         self.is_status_retry = false;
+        self.has_waited = true;
         if let Some(failure) = exchange.failure.take() {
             self.attempts.may_resend &= !failure.is_connection_lost();
             let now = self.worker.clock.now();
@@ -137,6 +138,21 @@ impl<'s> ExchangeDriver<'s> {
     #[inline]
     fn failed_servers(&self) -> &[u64] {
         if self.attempts.failed.is_empty() { &self.retried_servers } else { &self.attempts.failed }
+    }
+
+    pub(super) fn pick_context<'a>(&self, request: &'a Request) -> PickContext<'a>
+    where
+        's: 'a,
+    {
+        let client_ip = request
+            .balancing_key()
+            .unwrap_or_else(|| self.downstream.connection.peer_ip.as_bytes());
+        PickContext {
+            headers: &request.headers,
+            client_ip,
+            hash_key: None,
+            now: self.worker.clock.coarse_now(),
+        }
     }
 
     #[inline]
@@ -203,6 +219,8 @@ impl<'s> ExchangeDriver<'s> {
     ) -> Result<Response, ProxyError> {
         let Exchange { request, record, .. } = exchange;
         let reroute = self.attempts.reroute.take();
+        let reloaded = if self.has_waited { self.current_service(service) } else { None };
+        let balancer = reloaded.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
         let current;
         let (balancer, pick, in_flight) = if balancer.pool.has_limits() {
             let admitted =

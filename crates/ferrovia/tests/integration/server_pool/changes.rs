@@ -56,3 +56,33 @@ fn connect_is_retried_until_the_upstream_starts_or_retries_run_out() {
         assert_eq!(answer(waiting), "back");
     }
 }
+
+#[test]
+fn buffered_upload_goes_to_the_current_server_unless_that_has_a_new_guard() {
+    let [a, b] = ["a", "b"].map(Host::start);
+    for (root, new_range, expected) in
+        [("s", "127.0.0.0/8", "b"), ("parent", "127.0.0.0/8", "b"), ("s", "192.0.2.0/24", "a")]
+    {
+        let version = |host: &Host, range: &str| {
+            let mut config = routes("http", json!({}), &[(host, json!({}))]);
+            let http = &mut config["http"];
+            http["middlewares"]["allow"] = json!({"ipAllowList": {"sourceRange": [range]}});
+            http["middlewares"]["buffer"] = json!({"buffering": {"memRequestBodyBytes": 99}});
+            http["services"]["parent"] = json!({"weighted": {"services": [{"name": "s"}]}});
+            http["routers"]["r"]["middlewares"] = json!(["allow", "buffer"]);
+            http["routers"]["r"]["service"] = root.into();
+            config
+        };
+        let proxy = start(&version(&a, "127.0.0.0/8"));
+        let mut client = proxy.connect();
+        client.send(
+            b"POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n",
+        );
+        // The check is also true for unread data.
+        eventually("100 Continue arrives", || client.is_closed());
+        proxy.replace_file("r.yml", &version(&b, new_range).to_string());
+        eventually("the reload is active", || answer(send(&proxy, "GET /", "")) != "a");
+        client.send(b"x");
+        assert_eq!(answer(client), expected, "{root} {new_range}");
+    }
+}
