@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::CoarseInstant;
+use crate::reachability::{ServerState, SharedReachability};
 
 /// Number of state transitions across all servers in the process.
 static TRANSITION_COUNT: AtomicU64 = AtomicU64::new(0);
@@ -24,22 +25,12 @@ pub(crate) fn record_transition() {
 #[derive(Debug)]
 pub struct HealthState {
     up_at: AtomicU64,
-    /// Until this time, equivalent servers are preferred. It is never before `backoff_deadline`.
-    suspect_deadline: AtomicU64,
-    /// Identifies the task that probes the server in the background, or 0.
-    prober: AtomicU64,
-    /// When a request last passed over the server during a backoff.
-    demanded_at: AtomicU64,
-    /// Whether an established connection has gone silent, which a full backlog cannot cause.
-    has_silent_connection: AtomicBool,
+    /// An unreachable server stays up, and gets requests if no other is available.
+    pub reachability: SharedReachability,
     /// The end of an ejection by error rate.
     ejection_deadline: AtomicU64,
     /// Whether the server has an active check that it has never passed.
     is_unverified: AtomicBool,
-    /// Until this time, other servers are preferred for new clients.
-    backoff_deadline: AtomicU64,
-    /// Until this time, other servers are preferred for all clients.
-    sticky_backoff_deadline: AtomicU64,
     /// When the last active check began.
     checked_at: AtomicU64,
     /// Consecutive active check results that contradict the current state.
@@ -51,9 +42,9 @@ pub struct HealthState {
 pub struct HealthSnapshot {
     pub status: HealthStatus,
     /// How much longer other servers are preferred for new clients.
-    pub backoff_remaining: Duration,
+    pub unreachable_remaining: Duration,
     /// How much longer other servers are preferred for all clients.
-    pub sticky_backoff_remaining: Duration,
+    pub silent_remaining: Duration,
     /// The time since the last active check, if the server has one.
     pub last_check_age: Option<Duration>,
     pub check_streak: u32,
@@ -85,14 +76,9 @@ impl HealthState {
         let earliest = CoarseInstant::MIN.to_bits();
         Self {
             up_at: up_at.into(),
-            suspect_deadline: earliest.into(),
-            prober: AtomicU64::new(0),
-            demanded_at: earliest.into(),
-            has_silent_connection: AtomicBool::new(false),
+            reachability: SharedReachability::default(),
             ejection_deadline: earliest.into(),
             is_unverified: AtomicBool::new(false),
-            backoff_deadline: earliest.into(),
-            sticky_backoff_deadline: earliest.into(),
             checked_at: earliest.into(),
             check_streak: AtomicU32::new(0),
         }
@@ -109,13 +95,11 @@ impl HealthState {
             from if from <= now => HealthStatus::Up { uptime: Some(now.duration_since(from)) },
             from => HealthStatus::Down { remaining: Some(from.duration_since(now)) },
         };
-        let time_left = |deadline: &AtomicU64| {
-            CoarseInstant::from_bits(deadline.load(Ordering::Relaxed)).duration_since(now)
-        };
+        let time_left = |state| self.reachability.held_until(state).duration_since(now);
         HealthSnapshot {
             status,
-            backoff_remaining: time_left(&self.backoff_deadline),
-            sticky_backoff_remaining: time_left(&self.sticky_backoff_deadline),
+            unreachable_remaining: time_left(ServerState::Refusing),
+            silent_remaining: time_left(ServerState::Silent),
             last_check_age: self.last_check_age(now),
             check_streak: self.check_streak(),
         }
@@ -135,11 +119,13 @@ impl HealthState {
         };
         self.up_at.store(up_at.to_bits(), Ordering::Relaxed);
         record_transition();
-        if !snapshot.backoff_remaining.is_zero() {
-            self.back_off_until(now.saturating_add(snapshot.backoff_remaining));
-        }
-        if !snapshot.sticky_backoff_remaining.is_zero() {
-            self.back_off_sticky_until(now.saturating_add(snapshot.sticky_backoff_remaining));
+        for (state, time) in [
+            (ServerState::Refusing, snapshot.unreachable_remaining),
+            (ServerState::Silent, snapshot.silent_remaining),
+        ] {
+            if !time.is_zero() {
+                self.reachability.update(|machine| machine.hold(state, time, now));
+            }
         }
         if let Some(age) = snapshot.last_check_age {
             self.record_check_start(now.saturating_sub(age));
@@ -207,92 +193,6 @@ impl HealthState {
     #[inline]
     pub fn is_ejected(&self, now: CoarseInstant) -> bool {
         self.ejection_deadline() > now
-    }
-
-    /// Records that the server is late to acknowledge, which may be only a lost packet.
-    pub fn suspect_until(&self, deadline: CoarseInstant) {
-        self.suspect_deadline.fetch_max(deadline.to_bits(), Ordering::Relaxed);
-    }
-
-    /// Returns `true` if the server is late to acknowledge, or in backoff.
-    #[inline]
-    pub fn is_suspect(&self, now: CoarseInstant) -> bool {
-        CoarseInstant::from_bits(self.suspect_deadline.load(Ordering::Relaxed)) > now
-    }
-
-    /// Returns `true` from a suspicion until [`Self::mark_reachable`], even after it has lapsed.
-    #[inline]
-    pub fn was_suspect(&self) -> bool {
-        self.is_suspect(CoarseInstant::MIN)
-    }
-
-    /// Records that a request might have used the server, were it not in backoff.
-    pub fn record_demand(&self, now: CoarseInstant) {
-        if self.is_in_backoff(now) && self.demanded_at() < now {
-            self.demanded_at.store(now.to_bits(), Ordering::Relaxed);
-        }
-    }
-
-    /// Returns the time of the last such request.
-    pub fn demanded_at(&self) -> CoarseInstant {
-        CoarseInstant::from_bits(self.demanded_at.load(Ordering::Relaxed))
-    }
-
-    /// Records that an established connection has stopped acknowledging.
-    pub fn record_silent_connection(&self) {
-        self.has_silent_connection.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns `true` if that has happened since the server was last reachable.
-    pub fn has_silent_connection(&self) -> bool {
-        self.has_silent_connection.load(Ordering::Relaxed)
-    }
-
-    /// Ends the suspicion, the backoff and the background probes.
-    pub fn mark_reachable(&self) {
-        self.prober.store(0, Ordering::Relaxed);
-        self.has_silent_connection.store(false, Ordering::Relaxed);
-        for deadline in
-            [&self.sticky_backoff_deadline, &self.backoff_deadline, &self.suspect_deadline]
-        {
-            deadline.store(CoarseInstant::MIN.to_bits(), Ordering::Relaxed);
-        }
-    }
-
-    /// Returns a token for the one task that probes the server, unless there is one already.
-    pub fn claim_probing(&self) -> Option<u64> {
-        let token = fastrand::u64(1..);
-        let claimed = self.prober.compare_exchange(0, token, Ordering::Relaxed, Ordering::Relaxed);
-        claimed.is_ok().then_some(token)
-    }
-
-    /// Returns `true` while the task with this token must keep probing.
-    pub fn is_probed_by(&self, token: u64) -> bool {
-        self.prober.load(Ordering::Relaxed) == token
-    }
-
-    /// Deprioritizes the server until `deadline`. It stays up and gets requests if no other server
-    /// is available.
-    pub fn back_off_until(&self, deadline: CoarseInstant) {
-        self.suspect_until(deadline);
-        self.backoff_deadline.fetch_max(deadline.to_bits(), Ordering::Relaxed);
-    }
-
-    /// Returns `true` if other servers are preferred.
-    pub fn is_in_backoff(&self, now: CoarseInstant) -> bool {
-        CoarseInstant::from_bits(self.backoff_deadline.load(Ordering::Relaxed)) > now
-    }
-
-    /// Deprioritizes the server until `deadline`, even for its sticky clients, because probing it
-    /// would cost them a long wait.
-    pub fn back_off_sticky_until(&self, deadline: CoarseInstant) {
-        self.back_off_until(deadline);
-        self.sticky_backoff_deadline.fetch_max(deadline.to_bits(), Ordering::Relaxed);
-    }
-
-    /// Returns `true` if other servers are preferred even for this server's sticky clients.
-    pub fn is_in_sticky_backoff(&self, now: CoarseInstant) -> bool {
-        CoarseInstant::from_bits(self.sticky_backoff_deadline.load(Ordering::Relaxed)) > now
     }
 
     /// Returns `true` if the server may receive requests.
@@ -394,18 +294,15 @@ mod tests {
     }
 
     #[test]
-    fn server_in_backoff_is_still_up() {
-        let (health, now) = (HealthState::default(), CoarseInstant::from_instant(Instant::now()));
-        assert!(!health.is_in_backoff(now));
-        health.back_off_until(now.saturating_add(SECOND));
-        health.back_off_until(now);
-        assert!(health.is_in_backoff(now) && health.is_up(now));
-        assert!(!health.is_in_backoff(now.saturating_add(SECOND)));
-        assert!(!health.is_in_sticky_backoff(now));
-        health.back_off_sticky_until(now.saturating_add(SECOND * 2));
-        assert!(
-            health.is_in_sticky_backoff(now) && health.is_in_backoff(now.saturating_add(SECOND))
-        );
+    fn unreachable_server_is_still_up_and_keeps_its_state_in_a_snapshot() {
+        let (old, new) = (HealthState::default(), HealthState::default());
+        let now = CoarseInstant::from_instant(Instant::now());
+        old.reachability.update(|it| it.hold(ServerState::Silent, SECOND, now));
+        old.reachability.update(|it| it.hold(ServerState::Refusing, SECOND * 2, now));
+        new.restore(&old.snapshot(now), now);
+        let states = [0, 1, 2].map(|it| new.reachability.state(now.saturating_add(SECOND * it)));
+        assert_eq!(states, [ServerState::Silent, ServerState::Refusing, ServerState::Reachable]);
+        assert!(new.is_up(now));
     }
 
     fn check_share(health: &HealthState, now: CoarseInstant, expected: f64) {

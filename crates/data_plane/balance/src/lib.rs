@@ -10,6 +10,7 @@
 //! - Other strategies: `least_loaded.rs`, `power_of_two.rs`, `rendezvous.rs`
 //! - Sticky cookies and stick tables: `sticky_cookie.rs`, `stick_table.rs`
 //! - Health: `health.rs`, `rise_fall.rs`, `failure_window.rs`, `rate_window.rs`
+//! - Suspect, refusing and silent servers: `reachability/`
 //! - Latency: `load.rs`, `connect_time.rs`
 //! - Rate and concurrency limits: `counter_table.rs`. Workers share it, because with per-worker
 //!   counters a limit of two requests would allow two per core
@@ -25,6 +26,7 @@ mod mirror_sampling;
 mod overrides;
 mod power_of_two;
 mod rate_window;
+pub mod reachability;
 mod rendezvous;
 mod rise_fall;
 mod round_robin;

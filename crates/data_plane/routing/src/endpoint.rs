@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use balance::reachability::{ServerEvent, ServerState};
 use balance::{
     AdminState, CoarseInstant, ConnectTime, HealthState, LoadStats, RateWindow, RuntimeOverrides,
 };
@@ -105,9 +106,6 @@ pub trait HostnameResolver: Send + Sync {
         again: bool,
     ) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 }
-
-/// How long an unreachable server is deprioritized, unless background probes extend or end that.
-const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(1);
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
@@ -245,6 +243,12 @@ impl Endpoint {
         }
     }
 
+    /// Returns whether the server can be reached.
+    #[inline]
+    pub fn state(&self, now: CoarseInstant) -> ServerState {
+        self.health.reachability.state(now)
+    }
+
     /// Returns `true` if the server accepts new clients.
     pub fn accepts_new_clients(&self, now: CoarseInstant) -> bool {
         self.health.is_up(now) && self.overrides.admin_state() == AdminState::Ready
@@ -255,31 +259,24 @@ impl Endpoint {
         self.overrides.admin_state() == AdminState::Ready && self.overrides.weight() != Some(0)
     }
 
-    /// Returns `true` if the server accepts new clients and is neither in backoff nor ejected.
+    /// Returns `true` if the server accepts new clients and is neither unreachable nor ejected.
     pub fn is_available(&self, now: CoarseInstant) -> bool {
         self.accepts_new_clients(now)
-            && !self.health.is_in_backoff(now)
+            && !self.state(now).is_unreachable()
             && !self.health.is_ejected(now)
     }
 
     /// Records a new connection, including its TLS handshake.
     pub fn record_connected(&self, elapsed: Duration) {
         self.connect_time.record(elapsed);
-        if self.health.was_suspect() {
-            self.health.mark_reachable();
-        }
+        self.health.reachability.reset();
     }
 
-    /// Records a response. It disproves silence, but a server that is shutting down responds while
-    /// it refuses connections.
+    /// Records a response.
     #[inline]
     pub fn record_response(&self, now: CoarseInstant) {
         self.outcomes.record_success();
-        let health = &self.health;
-        if health.was_suspect() && (health.is_in_sticky_backoff(now) || !health.is_in_backoff(now))
-        {
-            health.mark_reachable();
-        }
+        self.health.reachability.record(ServerEvent::Responded, now);
     }
 
     /// Records a request or connection that failed because of the server.
@@ -304,15 +301,13 @@ impl Endpoint {
 
     /// Deprioritizes the server briefly after a failed connection.
     pub fn back_off(&self, now: CoarseInstant, reason: ReasonCode) {
-        let deadline = now.saturating_add(UNREACHABLE_BACKOFF);
-        match reason {
+        let event = match reason {
             // One port says nothing about the others, so only probes decide.
-            _ if self.uses_client_port => {}
-            // Retrying costs sticky clients nothing, and they would lose their sessions on another
-            // server.
-            ReasonCode::ConnectRefused => self.health.back_off_until(deadline),
-            _ => self.health.back_off_sticky_until(deadline),
-        }
+            _ if self.uses_client_port => return,
+            ReasonCode::ConnectRefused => ServerEvent::ConnectRefused,
+            _ => ServerEvent::ConnectFailed,
+        };
+        self.health.reachability.record(event, now);
     }
 
     /// Returns `true` if the server is below its in-flight limit.
@@ -330,8 +325,8 @@ impl Endpoint {
     /// Returns `true` if a sticky request should stay on this server, given its failed attempts.
     pub(crate) fn keeps_sticky_client(&self, now: CoarseInstant, failed: &[u64]) -> bool {
         let is_preferred = match failed {
-            [] => !self.health.is_in_sticky_backoff(now),
-            _ => !failed.contains(&self.id) && !self.health.is_in_backoff(now),
+            [] => self.state(now) != ServerState::Silent,
+            _ => !failed.contains(&self.id) && !self.state(now).is_unreachable(),
         };
         is_preferred && self.accepts_sticky_clients(now) && !self.health.is_ejected(now)
     }
@@ -348,8 +343,8 @@ impl Endpoint {
             primary.is_available(now)
                 && primary.is_admin_enabled()
                 && !primary.health.is_unverified()
-// A backoff that has only lapsed proves nothing.
-&& !primary.health.is_in_backoff(CoarseInstant::MIN)
+                // A state that has only lapsed proves nothing.
+                && !primary.health.reachability.worst_state().is_unreachable()
         };
         self.needs_watch()
             && self

@@ -105,8 +105,8 @@ impl ServerHealth {
             is_down,
             down_for: down_for.map(millis),
             uptime: uptime.map(millis),
-            backoff: millis(snapshot.backoff_remaining),
-            sticky_backoff: millis(snapshot.sticky_backoff_remaining),
+            backoff: millis(snapshot.unreachable_remaining),
+            sticky_backoff: millis(snapshot.silent_remaining),
             ejected_for: millis(endpoint.health.ejection_deadline().duration_since(now)),
             checked_ago: snapshot.last_check_age.map(millis),
             check_streak: snapshot.check_streak,
@@ -139,8 +139,8 @@ impl ServerHealth {
         };
         Some(HealthSnapshot {
             status,
-            backoff_remaining: Duration::from_millis(self.backoff),
-            sticky_backoff_remaining: Duration::from_millis(self.sticky_backoff),
+            unreachable_remaining: Duration::from_millis(self.backoff),
+            silent_remaining: Duration::from_millis(self.sticky_backoff),
             last_check_age: self.checked_ago.map(Duration::from_millis),
             check_streak: self.check_streak,
         })

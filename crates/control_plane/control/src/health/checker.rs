@@ -98,7 +98,7 @@ impl Checker {
         match result {
             Ok(()) if changes => {
                 endpoint.outcomes.clear_failures();
-                health.mark_reachable();
+                health.reachability.reset();
                 health.mark_up(now());
                 last_failures.clear_outage();
                 tracing::info!(service, server, "server is up");

@@ -406,7 +406,7 @@ impl BufferedSocket {
                 Ok(count) => self.consume_written(count),
                 Err(error) => return Poll::Ready(Err(error)),
             }
-            self.needs_flush = !matches!(self.stream, Socket::Plain(_));
+            self.needs_flush = !self.stream.is_cleartext();
         }
         if self.needs_flush {
             ready!(self.stream.poll_flush(context))?;

@@ -5,8 +5,8 @@
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
-use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::task::coop;
 use tokio_rustls::{client, server};
 
-use crate::net::{CHUNK_BULK, PrefixedStream, UNSENT_MAX, outbound_sockets};
+use crate::net::{CHUNK_BULK, DialedStream, PrefixedStream, SharedSocket, UNSENT_MAX};
 
 /// The raised limit on unsent bytes in the kernel once a client stops reading
 /// ([`Socket::force_write`]).
@@ -42,8 +42,10 @@ const SLICES_MAX: usize = 96;
 /// A byte stream to a client or a server.
 pub(crate) enum Socket {
     Plain(TcpStream),
+    /// Cleartext to a server.
+    Dialed(DialedStream),
     Accepted(Box<server::TlsStream<PrefixedStream>>),
-    Connected(Box<client::TlsStream<PrefixedStream>>),
+    Connected(Box<client::TlsStream<PrefixedStream<DialedStream>>>),
 }
 
 impl Socket {
@@ -58,12 +60,9 @@ impl Socket {
             // Not `try_read_buf`: only this path remembers that a short read emptied the socket,
             // which saves a read.
             Self::Plain(stream) => {
-                let read = ready!(pin!(stream.read_buf(buffer)).poll(context))?;
-                if read >= BYTES_PER_COOP_UNIT {
-                    consume_coop_budget(context, read);
-                }
-                Poll::Ready(Ok(read))
+                charge_read(pin!(stream.read_buf(buffer)).poll(context), context)
             }
+            Self::Dialed(stream) => charge_read(stream.poll_read_buf(context, buffer), context),
             Self::Accepted(stream)
                 if stream.get_ref().0.is_exhausted
                     && buffer.spare_capacity_mut().len() < READ_AHEAD_MIN =>
@@ -83,6 +82,7 @@ impl Socket {
     ) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
+            Self::Dialed(stream) => Pin::new(stream).poll_read(context, buffer),
             Self::Accepted(stream) => Pin::new(stream).poll_read(context, buffer),
             Self::Connected(stream) => Pin::new(stream).poll_read(context, buffer),
         }
@@ -99,6 +99,7 @@ impl Socket {
                 [one] => Pin::new(stream).poll_write(context, one),
                 several => Pin::new(stream).poll_write_vectored(context, several),
             },
+            Self::Dialed(stream) => stream.poll_send(context, bytes),
             // Otherwise the TLS layer would buffer up to 64 KiB for a peer that does not read.
             Self::Accepted(stream) => {
                 if stream.get_ref().1.wants_write() {
@@ -119,7 +120,7 @@ impl Socket {
     pub(super) fn allow_bulk_writes(&mut self, is_allowed: bool) {
         let limit = Some(if is_allowed { TLS_BUFFER_BULK } else { TLS_BUFFER_DEFAULT });
         match self {
-            Self::Plain(_) => {}
+            Self::Plain(_) | Self::Dialed(_) => {}
             Self::Accepted(stream) => stream.get_mut().1.set_buffer_limit(limit),
             Self::Connected(stream) => stream.get_mut().1.set_buffer_limit(limit),
         }
@@ -139,6 +140,7 @@ impl Socket {
         }
         let (socket, session) = match self {
             Self::Plain(socket) => (&*socket, None),
+            Self::Dialed(socket) => (&**socket, None),
             Self::Accepted(stream) => {
                 let (socket, session) = stream.get_mut();
                 (&socket.stream, Some(session))
@@ -161,7 +163,7 @@ impl Socket {
     /// Writes the last bytes of a cleartext connection, corked until the shutdown that must follow.
     /// Returns how many were written.
     pub(crate) fn write_corked(&self, bytes: &[u8]) -> io::Result<usize> {
-        let Self::Plain(stream) = self else { return Ok(0) };
+        let Some(stream) = self.cleartext() else { return Ok(0) };
         let send = || Ok(rustix::net::send(stream, bytes, system::SEND_MORE)?);
         match stream.try_io(Interest::WRITABLE, send) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
@@ -180,13 +182,13 @@ impl Socket {
     /// Resolves when a read may return something. That is much cheaper than a read that waits.
     #[inline]
     pub(crate) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let socket = match self {
-            Self::Plain(stream) => return stream.poll_read_ready(context),
-            Self::Accepted(stream) => stream.get_ref().0,
-            Self::Connected(stream) => stream.get_ref().0,
+        let is_exhausted = match self {
+            Self::Plain(_) | Self::Dialed(_) => true,
+            Self::Accepted(stream) => stream.get_ref().0.is_exhausted,
+            Self::Connected(stream) => stream.get_ref().0.is_exhausted,
         };
-        match socket.is_exhausted {
-            true => socket.stream.poll_read_ready(context),
+        match is_exhausted {
+            true => self.tcp().poll_read_ready(context),
             false => Poll::Ready(Ok(())),
         }
     }
@@ -199,7 +201,7 @@ impl Socket {
     /// Flushes the TLS layer.
     pub(crate) fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Self::Plain(_) => Poll::Ready(Ok(())),
+            Self::Plain(_) | Self::Dialed(_) => Poll::Ready(Ok(())),
             Self::Accepted(stream) => Pin::new(stream).poll_flush(context),
             Self::Connected(stream) => Pin::new(stream).poll_flush(context),
         }
@@ -218,6 +220,7 @@ impl Socket {
     fn poll_shutdown_once(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(context),
+            Self::Dialed(stream) => Pin::new(stream).poll_shutdown(context),
             Self::Accepted(stream) => Pin::new(stream).poll_shutdown(context),
             Self::Connected(stream) => Pin::new(stream).poll_shutdown(context),
         }
@@ -231,7 +234,7 @@ impl Socket {
         mut offset: u64,
         length: usize,
     ) -> Poll<io::Result<usize>> {
-        let Self::Plain(stream) = self else {
+        let Some(stream) = self.cleartext() else {
             return Poll::Ready(Err(io::ErrorKind::Unsupported.into()));
         };
         loop {
@@ -251,7 +254,7 @@ impl Socket {
     /// Returns `true` if ALPN negotiated HTTP/2.
     pub(crate) fn is_alpn_http2(&self) -> bool {
         let protocol = match self {
-            Self::Plain(_) => None,
+            Self::Plain(_) | Self::Dialed(_) => None,
             Self::Accepted(stream) => stream.get_ref().1.alpn_protocol(),
             Self::Connected(stream) => stream.get_ref().1.alpn_protocol(),
         };
@@ -271,7 +274,7 @@ impl Socket {
     /// Returns `true` if a cleartext connection is at EOF. Makes a system call only if the socket
     /// was last reported readable.
     pub(crate) fn is_at_eof(&self) -> io::Result<bool> {
-        let Self::Plain(stream) = self else { return Ok(false) };
+        let Some(stream) = self.cleartext() else { return Ok(false) };
         let peek = || socket2::SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
         match stream.try_io(Interest::READABLE, peek) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
@@ -297,7 +300,7 @@ impl Socket {
 
     /// Returns `true` if the connection has no TLS, so its bytes can be spliced.
     pub(crate) fn is_cleartext(&self) -> bool {
-        matches!(self, Self::Plain(_))
+        matches!(self, Self::Plain(_) | Self::Dialed(_))
     }
 
     /// Makes the kernel send RST instead of FIN when the stream is dropped.
@@ -326,32 +329,52 @@ impl Socket {
     /// Registers the socket with this thread's runtime, and removes it from its previous one. That
     /// needs a new descriptor, because a TLS stream does not give up its socket.
     pub(crate) fn move_to_this_worker(&mut self) -> io::Result<()> {
-        let stream = match self {
-            Self::Plain(stream) => stream,
-            Self::Accepted(stream) => &mut stream.get_mut().0.stream,
-            Self::Connected(stream) => &mut stream.get_mut().0.stream,
-        };
-        *stream = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
-        if let Ok(peer) = stream.peer_addr() {
-            outbound_sockets::register(stream, peer);
+        match self {
+            Self::Dialed(stream) => stream.move_to_this_worker(),
+            Self::Connected(stream) => stream.get_mut().0.stream.move_to_this_worker(),
+            Self::Plain(_) | Self::Accepted(_) => Err(io::ErrorKind::Unsupported.into()),
         }
-        Ok(())
+    }
+
+    /// Returns `None` for a client's connection.
+    pub(crate) fn shared(&self) -> Option<&Arc<SharedSocket>> {
+        match self {
+            Self::Dialed(stream) => Some(stream.shared()),
+            Self::Connected(stream) => Some(stream.get_ref().0.stream.shared()),
+            Self::Plain(_) | Self::Accepted(_) => None,
+        }
+    }
+
+    pub(super) fn cleartext(&self) -> Option<&TcpStream> {
+        self.is_cleartext().then(|| self.tcp())
     }
 
     pub(crate) fn tcp(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
+            Self::Dialed(stream) => stream,
             Self::Accepted(stream) => &stream.get_ref().0.stream,
             Self::Connected(stream) => &stream.get_ref().0.stream,
         }
     }
 }
 
+#[inline]
+fn charge_read(
+    read: Poll<io::Result<usize>>,
+    context: &mut Context<'_>,
+) -> Poll<io::Result<usize>> {
+    if let Poll::Ready(Ok(bytes @ BYTES_PER_COOP_UNIT..)) = read {
+        consume_coop_budget(context, bytes);
+    }
+    read
+}
+
 /// Kept separate, so that [`Socket::poll_read`] is small enough to be inlined.
 #[inline(never)]
-fn poll_read_tls<S: AsyncRead + Unpin>(
+fn poll_read_tls<S: AsyncRead + Unpin, T>(
     stream: &mut S,
-    socket: impl Fn(&mut S) -> &mut PrefixedStream,
+    socket: impl Fn(&mut S) -> &mut PrefixedStream<T>,
     context: &mut Context<'_>,
     buffer: &mut BytesMut,
 ) -> Poll<io::Result<usize>> {
@@ -364,10 +387,7 @@ fn poll_read_tls<S: AsyncRead + Unpin>(
     if socket(stream).end_read_ahead() && read.is_pending() {
         read = pin!(stream.read_buf(buffer)).poll(context);
     }
-    if let Poll::Ready(Ok(read)) = read {
-        consume_coop_budget(context, read);
-    }
-    read
+    charge_read(read, context)
 }
 
 /// Reads the records that end a pause, which are usually all that the client has sent. A full read

@@ -5,13 +5,14 @@
 
 mod buffered_socket;
 mod chunk_sizer;
+mod dialed_stream;
 mod fd_limit;
 mod maybe_tls_socket;
-mod outbound_sockets;
 mod pipe_pool;
 mod prefixed_stream;
 mod read_batching;
 mod read_throttle;
+mod shared_socket;
 pub(crate) mod socket_bounds;
 mod spare_buffers;
 
@@ -33,14 +34,15 @@ use tokio_rustls::TlsConnector;
 
 pub(crate) use self::buffered_socket::{BufferedSocket, ReadSize};
 pub(crate) use self::chunk_sizer::{CHUNK_BULK, CHUNK_DEFAULT};
+pub(crate) use self::dialed_stream::DialedStream;
 pub(crate) use self::fd_limit::{
     DescriptorUse, is_reserved_descriptor, recheck_descriptors, were_descriptors_short,
 };
 pub(crate) use self::maybe_tls_socket::Socket;
-pub(crate) use self::outbound_sockets::sockets_connected_to;
 pub(crate) use self::pipe_pool::{BULK_CHUNK_MIN, Pipe, PipePool, SPLICE_LENGTH_MIN};
 pub(crate) use self::prefixed_stream::PrefixedStream;
 pub(crate) use self::read_throttle::ReadThrottle;
+pub(crate) use self::shared_socket::{KeepAliveGuard, KeepAlivePace, SharedSocket};
 use crate::entry_point_settings::EntryPointSettings;
 use crate::listener_id::ListenerProtocol;
 
@@ -92,12 +94,16 @@ pub(crate) fn listen(settings: &EntryPointSettings, port: u16) -> io::Result<Own
 pub(crate) fn configure_listener(listener: &socket2::Socket) -> io::Result<()> {
     limit_unsent_bytes(listener);
     listener.set_tcp_nodelay(true)?;
-    listener.set_tcp_keepalive(&keep_alive_options(KEEP_ALIVE_INTERVAL))
+    listener.set_tcp_keepalive(&system::tcp_keepalive(KEEP_ALIVE_INTERVAL))
 }
 
 /// Sets the options that an accepted socket does not inherit from its listener.
 pub(crate) fn configure_accepted(stream: &TcpStream) -> io::Result<()> {
-    if system::ACCEPT_INHERITS_OPTIONS { Ok(()) } else { configure_stream(stream) }
+    if system::ACCEPT_INHERITS_OPTIONS {
+        return Ok(());
+    }
+    stream.set_nodelay(true)?;
+    socket2::SockRef::from(stream).set_tcp_keepalive(&system::tcp_keepalive(KEEP_ALIVE_INTERVAL))
 }
 
 /// UDP receive buffer size.
@@ -114,27 +120,6 @@ fn limit_unsent_bytes(socket: &socket2::Socket) {
     }
 }
 
-/// Enables `TCP_NODELAY` and keep-alive on a connected socket.
-fn configure_stream(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    set_keep_alive(stream, Some(KEEP_ALIVE_INTERVAL))
-}
-
-/// Sets the keep-alive probe interval. `None` disables keep-alive.
-pub(crate) fn set_keep_alive(stream: &TcpStream, interval: Option<Duration>) -> io::Result<()> {
-    let socket = socket2::SockRef::from(stream);
-    match interval {
-        None => socket.set_keepalive(false),
-        Some(interval) => socket.set_tcp_keepalive(&keep_alive_options(interval)),
-    }
-}
-
-fn keep_alive_options(interval: Duration) -> socket2::TcpKeepalive {
-    // The kernel counts seconds.
-    let interval = interval.max(Duration::from_secs(1));
-    system::tcp_keepalive(interval)
-}
-
 /// What follows the TCP handshake with an upstream.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectMode {
@@ -147,7 +132,10 @@ pub(crate) enum ConnectMode {
 
 /// Connects to the first of `addresses` that responds. If no file descriptor is available, waits
 /// for one until the caller's timeout or [`FD_WAIT_TIMEOUT`].
-pub(crate) async fn connect(addresses: &[SocketAddr], mode: ConnectMode) -> io::Result<TcpStream> {
+pub(crate) async fn connect(
+    addresses: &[SocketAddr],
+    mode: ConnectMode,
+) -> io::Result<DialedStream> {
     let mut result = connect_staggered(addresses, mode).await;
     let mut waited = Duration::ZERO;
     while waited < FD_WAIT_TIMEOUT && result.as_ref().is_err_and(is_resource_exhaustion) {
@@ -158,7 +146,7 @@ pub(crate) async fn connect(addresses: &[SocketAddr], mode: ConnectMode) -> io::
     result
 }
 
-async fn connect_to(address: SocketAddr, mode: ConnectMode) -> io::Result<TcpStream> {
+async fn connect_to(address: SocketAddr, mode: ConnectMode) -> io::Result<DialedStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // Streams open upstream connections without an accept, which would notice the shortage.
     DescriptorUse::from_newest(&socket);
@@ -173,8 +161,7 @@ async fn connect_to(address: SocketAddr, mode: ConnectMode) -> io::Result<TcpStr
         .connect(address)
         .await
         .map_err(|error| system::identify_port_shortage(error, address))?;
-    outbound_sockets::register(&stream, address);
-    Ok(stream)
+    Ok(DialedStream::new(stream, Some(address)))
 }
 
 /// Returns `true` if the kernel gave up on a connection, as opposed to the peer closing it.
@@ -185,7 +172,10 @@ pub(crate) fn is_silence(error: &io::Error) -> bool {
 
 /// Tries the addresses in order, staggered so that an unresponsive one does not block the next (RFC
 /// 8305).
-async fn connect_staggered(addresses: &[SocketAddr], mode: ConnectMode) -> io::Result<TcpStream> {
+async fn connect_staggered(
+    addresses: &[SocketAddr],
+    mode: ConnectMode,
+) -> io::Result<DialedStream> {
     let mut untried = addresses.iter();
     let mut attempts = Vec::new();
     let mut last_error =
@@ -206,7 +196,8 @@ async fn connect_staggered(addresses: &[SocketAddr], mode: ConnectMode) -> io::R
         };
         match result {
             Ok(stream) => {
-                configure_stream(&stream)?;
+                stream.set_nodelay(true)?;
+                stream.shared().configure_keep_alive(Some(KEEP_ALIVE_INTERVAL))?;
                 return Ok(stream);
             }
             // The server may well listen at the address that could not be tried.
@@ -232,7 +223,7 @@ pub(crate) async fn first_completed<F: Future>(attempts: &mut Vec<Pin<Box<F>>>) 
 
 /// Connects to a Unix socket. It is wrapped as a `TcpStream`, because reads, writes and splices
 /// work the same; only its addresses are unavailable.
-pub(crate) async fn connect_unix(path: &Path) -> io::Result<TcpStream> {
+pub(crate) async fn connect_unix(path: &Path) -> io::Result<DialedStream> {
     let address = socket2::SockAddr::unix(path)?;
     let mut waited = Duration::ZERO;
     loop {
@@ -243,7 +234,10 @@ pub(crate) async fn connect_unix(path: &Path) -> io::Result<TcpStream> {
                 socket.connect(&address).map(|()| socket)
             });
         match connecting {
-            Ok(socket) => return TcpStream::from_std(OwnedFd::from(socket).into()),
+            Ok(socket) => {
+                let stream = TcpStream::from_std(OwnedFd::from(socket).into())?;
+                return Ok(DialedStream::new(stream, None));
+            }
             // The backlog is full, and there is no readiness event for that. Poll until the
             // caller's timeout.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -260,7 +254,7 @@ pub(crate) async fn connect_unix(path: &Path) -> io::Result<TcpStream> {
 
 /// Runs a client's TLS handshake over a connected socket.
 pub(crate) async fn connect_tls(
-    stream: TcpStream,
+    stream: DialedStream,
     config: Arc<rustls::ClientConfig>,
     name: ServerName<'static>,
 ) -> io::Result<Socket> {

@@ -89,7 +89,7 @@ impl Pipe {
         limit: u64,
     ) -> Poll<io::Result<usize>> {
         debug_assert_eq!(self.buffered_bytes, 0, "pipe must be empty");
-        let (Socket::Plain(source), Some(ends)) = (source, &self.ends) else {
+        let (Some(source), Some(ends)) = (source.cleartext(), &self.ends) else {
             return Poll::Ready(Err(io::ErrorKind::Unsupported.into()));
         };
         let limit = usize::try_from(limit).unwrap_or(usize::MAX).min(SPLICE_BYTES_MAX);
@@ -113,7 +113,7 @@ impl Pipe {
         sink: &Socket,
     ) -> Poll<io::Result<()>> {
         while self.buffered_bytes > 0 {
-            let (Socket::Plain(sink), Some(ends)) = (sink, &self.ends) else {
+            let (Some(sink), Some(ends)) = (sink.cleartext(), &self.ends) else {
                 return Poll::Ready(Err(io::ErrorKind::Unsupported.into()));
             };
             ready!(watch_write(sink.poll_write_ready(context)))?;

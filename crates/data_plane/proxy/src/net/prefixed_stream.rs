@@ -9,12 +9,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// A socket with a prefix of already read bytes.
-pub(crate) struct PrefixedStream {
+pub(crate) struct PrefixedStream<S = TcpStream> {
     prefix: Bytes,
     read_ahead: ReadAhead,
     /// Neither this stream nor its TLS layer has anything to return until the socket is readable.
     pub(super) is_exhausted: bool,
-    pub(super) stream: TcpStream,
+    pub(super) stream: S,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -28,8 +28,8 @@ enum ReadAhead {
     Paused,
 }
 
-impl PrefixedStream {
-    pub(crate) fn new(prefix: Bytes, stream: TcpStream) -> Self {
+impl<S> PrefixedStream<S> {
+    pub(crate) fn new(prefix: Bytes, stream: S) -> Self {
         Self { prefix, read_ahead: ReadAhead::Off, is_exhausted: false, stream }
     }
 
@@ -49,14 +49,16 @@ impl PrefixedStream {
     pub(super) fn has_prefix(&self) -> bool {
         !self.prefix.is_empty()
     }
+}
 
+impl PrefixedStream {
     /// Returns the socket's peer, unless it has reset the connection.
     pub(crate) fn peer_addr(&self) -> Option<std::net::SocketAddr> {
         self.stream.peer_addr().ok()
     }
 }
 
-impl AsyncRead for PrefixedStream {
+impl<S: AsyncRead + Unpin> AsyncRead for PrefixedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -95,7 +97,7 @@ impl AsyncRead for PrefixedStream {
     }
 }
 
-impl AsyncWrite for PrefixedStream {
+impl<S: AsyncWrite + Unpin> AsyncWrite for PrefixedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -162,7 +162,7 @@ impl Node {
             tokio::net::lookup_host((self.host.as_str(), self.port)).await?.collect();
         let stream = net::connect(&addresses, net::ConnectMode::Unknown).await?;
         let socket = match &self.settings.tls {
-            None => net::Socket::Plain(stream),
+            None => net::Socket::Dialed(stream),
             Some(config) => {
                 let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
                 net::connect_tls(stream, Arc::clone(config), name).await?

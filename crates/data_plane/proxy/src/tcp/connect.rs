@@ -58,7 +58,6 @@ pub(super) struct UpstreamConnection {
     pub(super) socket: RefCell<BufferedSocket>,
     pub(super) termination_delay: Option<Duration>,
     pub(super) idle_timeout: Option<Duration>,
-    pub(super) keep_alive: Option<Duration>,
     pub(super) endpoint: Arc<Endpoint>,
     _in_flight: Option<InFlightGuard>,
     _gauge_guard: GaugeGuard,
@@ -319,7 +318,7 @@ async fn connect_server(
     let self_connection = SelfConnection::register(&stream, endpoint, loop_count);
     drop(connecting);
     if transport.keep_alive != Some(net::KEEP_ALIVE_INTERVAL) {
-        let _ = net::set_keep_alive(&stream, transport.keep_alive);
+        let _ = stream.shared().configure_keep_alive(transport.keep_alive);
     }
     if let Some(version) = transport.proxy_protocol {
         send_proxy_header(&mut stream, version, origin.addresses).await?;
@@ -340,7 +339,7 @@ async fn connect_server(
         }
     }
     let socket = match endpoint.is_tls {
-        false => Socket::Plain(stream),
+        false => Socket::Dialed(stream),
         true => {
             let name = transport.server_name.as_ref().unwrap_or(endpoint.tls_name());
             handshake_tls(stream, &transport.tls, name).await?
@@ -352,7 +351,6 @@ async fn connect_server(
         termination_delay: transport.termination_delay,
         endpoint: Arc::clone(endpoint),
         idle_timeout: balancer.idle_timeout,
-        keep_alive: transport.keep_alive,
         _in_flight: in_flight,
         _gauge_guard: endpoint.open_connections.increment_scoped(),
         _self_connection: self_connection,

@@ -3,18 +3,15 @@
 //! A draining server must keep its connections. Those to a host without power would stall their
 //! clients for minutes. Both fail the health check, but only the former answers a TCP keepalive.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use balance::CoarseInstant;
+use balance::reachability::relay_check_times;
 use routing::layer4::Layer4Service;
 
 use super::connect::UpstreamConnection;
-use crate::net;
+use crate::net::KeepAlivePace;
 use crate::upstream::server_watch::ServerWatch;
-
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Stays below the kernel's count, at which it would close the connection itself.
-const PROBES_MAX: u32 = 4;
 
 /// Resolves when the server is down, its host is silent, and the client has another server to use.
 pub(super) async fn detect(
@@ -33,19 +30,15 @@ pub(super) async fn detect(
 
 /// Returns `true` if the host does not answer.
 async fn probe(server: &UpstreamConnection, service: &Layer4Service) -> bool {
-    if server.endpoint.socket_path.is_some() || server.keep_alive.is_none() {
+    if server.endpoint.socket_path.is_some() {
         return false;
     }
-    let set_keep_alive = |interval| {
-        let _ = net::set_keep_alive(server.socket.borrow().stream.tcp(), interval);
-    };
+    let Some(socket) = server.socket.borrow().stream.shared().cloned() else { return false };
     let started_at = Instant::now();
-    set_keep_alive(Some(PROBE_INTERVAL));
-    // Check between two probes, so that the latest has had time for its round trip.
-    tokio::time::sleep(PROBE_INTERVAL / 2).await;
-    for _ in 0..PROBES_MAX {
-        tokio::time::sleep(PROBE_INTERVAL).await;
-        let Ok(delivery) = system::tcp_delivery(server.socket.borrow().stream.tcp()) else { break };
+    let Some(_guard) = socket.speed_up_keep_alive(KeepAlivePace::Fast) else { return false };
+    for time in relay_check_times() {
+        tokio::time::sleep_until((started_at + time).into()).await;
+        let Some(delivery) = socket.delivery() else { break };
         if delivery.last_acknowledgment_age < started_at.elapsed() {
             break;
         }
@@ -53,7 +46,6 @@ async fn probe(server: &UpstreamConnection, service: &Layer4Service) -> bool {
             return true;
         }
     }
-    set_keep_alive(server.keep_alive);
     false
 }
 

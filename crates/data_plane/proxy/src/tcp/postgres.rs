@@ -5,9 +5,8 @@ use std::io;
 
 use bytes::Buf;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use crate::net::{BufferedSocket, ReadSize};
+use crate::net::{BufferedSocket, DialedStream, ReadSize};
 
 /// Length and code of an SSLRequest.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
@@ -39,7 +38,7 @@ pub(super) async fn accept_ssl_request(socket: &mut BufferedSocket) -> io::Resul
 }
 
 /// Sends an SSLRequest to a server that terminates the client's TLS.
-pub(super) async fn send_ssl_request(stream: &mut TcpStream) -> io::Result<()> {
+pub(super) async fn send_ssl_request(stream: &mut DialedStream) -> io::Result<()> {
     stream.write_all(&SSL_REQUEST).await?;
     let mut response = [0];
     stream.read_exact(&mut response).await?;

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use balance::CoarseInstant;
+use balance::reachability::ServerState;
 use exchange::{ProxyError, RetryLimit};
 use http::Method;
 use routing::{LoadBalancer, Reachability, Server, Service};
@@ -92,7 +93,11 @@ impl Attempt<'_> {
     /// Returns `true` unless this proxy may have lost its own network.
     pub(crate) fn has_reachable_peer(&self) -> bool {
         self.history.parent.is_some()
-            || self.balancer.servers.iter().any(|it| !it.endpoint.health.is_suspect(self.now()))
+            || self
+                .balancer
+                .servers
+                .iter()
+                .any(|it| it.endpoint.state(self.now()) == ServerState::Reachable)
     }
 
     /// Returns `true` if a failure only shows that the client chose a closed port of a range.
@@ -122,7 +127,7 @@ impl Attempt<'_> {
     /// Returns `true` if there is more than a suspicion against the server.
     pub(crate) fn is_server_gone(&self) -> bool {
         let health = &self.server.endpoint.health;
-        health.is_in_backoff(self.now()) || !health.is_up(self.now())
+        health.reachability.state(self.now()).is_unreachable() || !health.is_up(self.now())
     }
 
     /// Returns where the request may go instead of waiting, apart from [`Self::equivalents`].

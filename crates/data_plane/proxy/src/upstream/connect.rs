@@ -15,9 +15,8 @@ use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig};
 use telemetry::ReasonCode;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 
-use crate::net::{self, ConnectMode, Socket};
+use crate::net::{self, ConnectMode, DialedStream, Socket};
 use crate::upstream::forward_proxy;
 use crate::upstream::loop_detection::{HopCount, PendingConnect, SelfConnection};
 use crate::upstream::non_multiplexed::connection::Connection;
@@ -77,7 +76,7 @@ pub(crate) async fn connect_socket(
 
 /// Starts a connection with the PROXY protocol.
 pub(crate) async fn send_proxy_header(
-    stream: &mut TcpStream,
+    stream: &mut DialedStream,
     version: ProxyProtocolVersion,
     client: ClientAddresses,
 ) -> Result<(), ProxyError> {
@@ -87,14 +86,14 @@ pub(crate) async fn send_proxy_header(
 
 /// Performs the TLS handshake if the server uses TLS.
 async fn handshake_if_tls(
-    stream: TcpStream,
+    stream: DialedStream,
     server: &Server,
     transport: &HttpServersTransport,
     protocols: AlpnOffer,
 ) -> Result<Socket, ProxyError> {
     let endpoint = &server.endpoint;
     if !endpoint.is_tls {
-        return Ok(Socket::Plain(stream));
+        return Ok(Socket::Dialed(stream));
     }
     let name = transport.server_name.as_deref().unwrap_or(&server.host);
     let config = match protocols {
@@ -109,7 +108,7 @@ async fn dial(
     server: &Server,
     client: Option<ClientAddresses>,
     timeout: Option<Duration>,
-) -> Result<TcpStream, ProxyError> {
+) -> Result<DialedStream, ProxyError> {
     let connecting = async {
         let mut stream = connect_endpoint(&server.endpoint, client, ConnectMode::Unknown).await?;
         if let Some(proxy) = &server.forward_proxy {
@@ -126,14 +125,14 @@ pub(crate) async fn connect_with_timeout(
     client: Option<ClientAddresses>,
     mode: ConnectMode,
     timeout: Option<Duration>,
-) -> Result<TcpStream, ProxyError> {
+) -> Result<DialedStream, ProxyError> {
     with_connect_timeout(timeout, connect_endpoint(endpoint, client, mode)).await
 }
 
 async fn with_connect_timeout(
     timeout: Option<Duration>,
-    connecting: impl Future<Output = Result<TcpStream, ProxyError>>,
-) -> Result<TcpStream, ProxyError> {
+    connecting: impl Future<Output = Result<DialedStream, ProxyError>>,
+) -> Result<DialedStream, ProxyError> {
     match timeout {
         None => connecting.await,
         Some(timeout) => match tokio::time::timeout(timeout, connecting).await {
@@ -149,7 +148,7 @@ async fn connect_endpoint(
     endpoint: &Endpoint,
     client: Option<ClientAddresses>,
     mode: ConnectMode,
-) -> Result<TcpStream, ProxyError> {
+) -> Result<DialedStream, ProxyError> {
     if let Some(path) = &endpoint.socket_path {
         return net::connect_unix(path).await.map_err(|error| unix_socket_failure(path, &error));
     }
@@ -180,7 +179,7 @@ async fn connect_endpoint(
 
 /// Performs the TLS handshake and verifies the server's certificate for `name`.
 pub(crate) async fn handshake_tls(
-    stream: TcpStream,
+    stream: DialedStream,
     config: &Arc<ClientConfig>,
     name: &str,
 ) -> Result<Socket, ProxyError> {

@@ -4,13 +4,14 @@ use exchange::ProxyError;
 use routing::ForwardProxy;
 use telemetry::ReasonCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+
+use crate::net::DialedStream;
 
 use crate::upstream::connect::connect_failure;
 
 /// Opens a CONNECT tunnel to the server, unless requests go to the proxy itself.
 pub(crate) async fn open_tunnel(
-    stream: &mut TcpStream,
+    stream: &mut DialedStream,
     proxy: &ForwardProxy,
 ) -> Result<(), ProxyError> {
     if !proxy.needs_tunnel {

@@ -5,7 +5,7 @@
 //!
 //! A silent server shows as a slow connect (`hedged_connect.rs`) or as unacknowledged data
 //! (`response_timer.rs`). `attempt.rs` decides whether the request may leave it, and
-//! `recovery_probes.rs` whether it is gone. `liveness.rs` knows what its other connections say.
+//! `recovery_probes.rs` probes it. `balance::reachability` decides whether it is gone.
 
 pub(crate) mod attempt;
 mod attempt_deadlines;
@@ -22,7 +22,6 @@ mod http1;
 pub(crate) mod http2;
 mod idle_expiry;
 pub(crate) mod idle_list;
-mod liveness;
 pub(crate) mod loop_detection;
 pub(crate) mod non_multiplexed;
 pub(crate) mod ntlm_pinning;

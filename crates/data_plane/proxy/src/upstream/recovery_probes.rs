@@ -1,42 +1,35 @@
 //! Probes a suspect server in the background, so that no client has to.
 //!
-//! A probe is a TCP handshake, and a TLS handshake where the server uses TLS. One success ends the
-//! suspicion. Several unanswered probes confirm that the server is silent, and only then do its
-//! sticky clients move. A full listen backlog also drops probes, so a server that shows life is
-//! never confirmed. The states are deadlines that each round extends, so they lapse without this task,
-//! as after a binary upgrade.
+//! A probe is a TCP handshake, and a TLS handshake where the server uses TLS. This file does the
+//! I/O, and `balance::reachability` decides.
 
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use balance::reachability::{
+    PROBE_TIMEOUT, ProbeAction, ProbeOutcome, ProberId, ServerEvent, SignOfLife,
+    accepts_early_keep_alive,
+};
 use balance::{AdminState, CoarseInstant, HealthStatus};
 use routing::{Endpoint, Reachability, ServerPool};
 use rustls::ClientConfig;
 use telemetry::{ReasonCode, redact_url};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
-use tokio::time::sleep_until;
 
-use crate::net::ConnectMode;
+use crate::net::{ConnectMode, DialedStream, KeepAliveGuard, KeepAlivePace, SharedSocket};
 use crate::upstream::balancer_feedback::record_outcome;
-use crate::upstream::connect::{connect_with_timeout, handshake_tls};
-use crate::upstream::liveness::{self, EarlyKeepAlives};
+use crate::upstream::connect::{ClientAddresses, connect_with_timeout, handshake_tls};
 
-/// The last one starts after at least 3.3 seconds.
-const UNANSWERED_PROBES_MAX: u32 = 6;
-/// The limit if an established connection is silent too. The last one starts after 1.2 seconds.
-const CORROBORATED_PROBES_MAX: u32 = 4;
-/// How long an acknowledgment on an established connection proves that the host is alive.
-const ACKNOWLEDGMENT_LIFETIME: Duration = Duration::from_secs(3);
-/// How often idle connections are asked for one. The kernel's rate limit allows no more.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
-/// The interval grows by half with each round, up to this. It is also the timeout of a probe.
-const INTERVAL_MAX: Duration = Duration::from_secs(5);
-/// Refused probes count for the passive health check at most this often.
-const REFUSAL_COUNT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a state outlasts the next round.
-const LEASE_MARGIN: Duration = Duration::from_secs(1);
+/// The connections that one check inspects, so that it cannot block a worker.
+const INSPECTED_MAX: usize = 256;
+/// The idle connections that send early keepalives at a time.
+const ASKED_MAX: usize = 8;
+/// How long a probe's connection waits for the server to close it, and how much it discards.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(60);
+const LINGER_BYTES_MAX: u64 = 64 << 10;
 
 /// Marks a server as suspect, and probes it unless a task already does.
 pub(crate) fn start(
@@ -46,21 +39,19 @@ pub(crate) fn start(
     server_name: &Arc<str>,
 ) {
     let endpoint = pool.endpoint(index);
-    endpoint.health.suspect_until(now().saturating_add(LEASE_MARGIN));
-    let Some(token) = endpoint.health.claim_probing() else { return };
+    let answer_time = endpoint.connect_time.hedge_delay();
+    let Some(id) = endpoint.health.reachability.update(|it| it.suspect(answer_time, now())) else {
+        return;
+    };
     let prober = Prober {
-        endpoint: Arc::downgrade(endpoint),
+        id,
         pool: Arc::downgrade(pool),
         index,
-        token,
         name: redact_url(pool.server_name(index)).into(),
-        unanswered_count: Cell::new(0),
         tls: endpoint.is_tls.then(|| (Arc::clone(tls), Arc::clone(server_name))),
-        started_at: now(),
-        counted_at: Cell::new(now()),
         has_marked_down: Cell::new(false),
     };
-    tokio::task::spawn_local(Rc::new(prober).run(endpoint.connect_time.hedge_delay()));
+    tokio::task::spawn_local(Rc::new(prober).run(Arc::clone(endpoint)));
 }
 
 /// Returns `true` if a probe can tell when this failure to connect is over.
@@ -71,174 +62,114 @@ pub(crate) fn detects(reason: ReasonCode) -> bool {
     )
 }
 
+/// Finds out whether a server accepts new connections, unless another request has just asked.
+pub(super) fn open_test_connection(endpoint: &Arc<Endpoint>, client: Option<ClientAddresses>) {
+    if !endpoint.health.reachability.update(|it| it.claim_test_connection(now())) {
+        return;
+    }
+    let endpoint = Arc::clone(endpoint);
+    tokio::task::spawn_local(async move {
+        if let Ok(stream) = connect(&endpoint, client).await {
+            endpoint.health.reachability.record(ServerEvent::TestConnected, now());
+            tokio::task::spawn_local(close_after_server(stream));
+        }
+    });
+}
+
 struct Prober {
-    /// Dead once no snapshot contains the server.
-    endpoint: Weak<Endpoint>,
+    id: ProberId,
     pool: Weak<ServerPool>,
     index: usize,
-    token: u64,
     name: Box<str>,
-    unanswered_count: Cell<u32>,
     tls: Option<(Arc<ClientConfig>, Arc<str>)>,
-    started_at: CoarseInstant,
-    /// When a refusal last counted for the passive health check.
-    counted_at: Cell<CoarseInstant>,
     /// Whether its probes have tripped the passive health check.
     has_marked_down: Cell<bool>,
 }
 
 impl Prober {
-    /// Returns the endpoint while it needs this task.
-    fn endpoint(&self) -> Option<Arc<Endpoint>> {
-        self.endpoint.upgrade().filter(|endpoint| endpoint.health.is_probed_by(self.token))
-    }
-
-    /// Returns the endpoint while its probes go unanswered, but no outage is confirmed.
-    fn undecided_endpoint(&self) -> Option<Arc<Endpoint>> {
-        self.endpoint().filter(|endpoint| {
-            self.unanswered_count.get() > 0 && !endpoint.health.is_in_sticky_backoff(now())
-        })
-    }
-
-    /// `answer_time` is how long a probe may take on a healthy path.
-    async fn run(self: Rc<Self>, answer_time: Duration) {
-        if let Some(endpoint) = self.endpoint() {
-            // A lost DNS packet says nothing about the server.
-            endpoint.resolve(false).await;
-        }
+    async fn run(self: Rc<Self>, endpoint: Arc<Endpoint>) {
+        // A lost DNS packet says nothing about the server.
+        endpoint.resolve(false).await;
+        let reachability = &endpoint.health.reachability;
         let mut probes = JoinSet::new();
-        let mut interval = answer_time;
-        for round in 0_u64.. {
-            let Some(endpoint) = self.endpoint() else { return };
+        loop {
             // Each pending probe holds a reference too.
             while probes.try_join_next().is_some() {}
             let is_removed = Arc::strong_count(&endpoint) <= 1 + probes.len();
             if is_removed || endpoint.overrides.admin_state() == AdminState::Maint {
-                return endpoint.health.mark_reachable();
+                return reachability.reset();
             }
-            let has_just_failed = round == 0 && endpoint.health.is_in_backoff(now());
-            // A server that resumes may serve and close all its connections during this round.
-            let was_alive = self.unanswered_count.get() > 0 && self.shows_life(&endpoint);
-            let lease = interval + LEASE_MARGIN;
-            let is_confirmed = endpoint.health.is_in_sticky_backoff(now());
-            if is_confirmed && self.has_used_up_probes(&endpoint) && !was_alive {
-                self.confirm_outage(&endpoint, lease);
-            } else {
-                extend_state(&endpoint, lease);
+            let now = now();
+            let age_max = reachability.machine().sign_of_life_age_max(now);
+            let sign = age_max.and_then(|age_max| find_sign_of_life(&endpoint, age_max));
+            let Some(step) = reachability.update(|it| it.handle_timeout(self.id, sign, now)) else {
+                return;
+            };
+            self.report(&endpoint, &step.actions);
+            if step.actions.contains(&ProbeAction::SendProbe) {
+                probes.spawn_local(Rc::clone(&self).probe(Arc::clone(&endpoint)));
             }
-            if !has_just_failed {
-                probes.spawn_local(Rc::clone(&self).probe(endpoint));
-            }
-            // Only the latest probe tells that a blackout has not ended meanwhile.
-            self.wait(answer_time.min(interval)).await;
-            if let Some(endpoint) = self.undecided_endpoint()
-                && self.has_used_up_probes(&endpoint)
-                && !was_alive
-                && !self.shows_life(&endpoint)
-            {
-                self.confirm_outage(&endpoint, lease);
-            }
-            self.wait(interval.saturating_sub(answer_time)).await;
-            interval = (interval * 3 / 2).min(INTERVAL_MAX);
+            let must_ask = step.actions.contains(&ProbeAction::AskIdleConnections);
+            let _keep_alives = must_ask.then(|| ask_idle_connections(&endpoint));
+            tokio::time::sleep(step.deadline.duration_since(now)).await;
         }
-    }
-
-    /// Waits for the next round. Until an outage is confirmed, idle connections gather evidence.
-    async fn wait(&self, interval: Duration) {
-        let end = Instant::now() + interval;
-        while Instant::now() < end
-            && let Some(_keep_alives) =
-                self.undecided_endpoint().map(|endpoint| EarlyKeepAlives::start(&endpoint))
-        {
-            sleep_until(end.min(Instant::now() + KEEP_ALIVE_INTERVAL).into()).await;
-        }
-        sleep_until(end.into()).await;
-    }
-
-    fn has_used_up_probes(&self, endpoint: &Endpoint) -> bool {
-        let limit = if endpoint.health.has_silent_connection() {
-            CORROBORATED_PROBES_MAX
-        } else {
-            UNANSWERED_PROBES_MAX
-        };
-        self.unanswered_count.get() >= limit
-    }
-
-    /// An acknowledgment from before the suspicion proves nothing.
-    fn shows_life(&self, endpoint: &Endpoint) -> bool {
-        let recent = now().duration_since(self.started_at).min(ACKNOWLEDGMENT_LIFETIME);
-        liveness::shows_life(endpoint, recent)
-    }
-
-    fn confirm_outage(&self, endpoint: &Endpoint, lease: Duration) {
-        if !endpoint.health.is_in_sticky_backoff(now()) {
-            tracing::warn!(server = &*self.name, "server does not answer connection attempts");
-        }
-        endpoint.health.back_off_sticky_until(now().saturating_add(lease));
-        self.record_failure(endpoint);
     }
 
     async fn probe(self: Rc<Self>, endpoint: Arc<Endpoint>) {
-        self.unanswered_count.set(self.unanswered_count.get().saturating_add(1));
         let started_at = Instant::now();
-        let result =
-            connect_with_timeout(&endpoint, None, ConnectMode::Unknown, Some(INTERVAL_MAX))
-                .await
-                .map_err(|failure| failure.reason);
-        if matches!(
-            result,
-            Ok(_)
-                | Err(ReasonCode::ConnectRefused
-                    | ReasonCode::DescriptorsExhausted
-                    | ReasonCode::PortsExhausted)
-        ) {
-            self.unanswered_count.set(0);
-        }
-        let is_reachable = match (result, &self.tls) {
-            // A rejected handshake is an answer too. The probe sends no PROXY header, for example.
+        let health = &endpoint.health;
+        let record =
+            |outcome| health.reachability.update(|it| it.handle_probe(self.id, outcome, now()));
+        let outcome = match (connect(&endpoint, None).await, &self.tls) {
             (Ok(stream), Some((config, name))) => {
-                !handshake_tls(stream, config, name).await.is_err_and(|it| it.is_upstream_timeout())
+                record(ProbeOutcome::Inconclusive);
+                // A rejected handshake is an answer too. The probe sends no PROXY header, for example.
+                match handshake_tls(stream, config, name).await {
+                    Err(failure) if failure.is_upstream_timeout() => return,
+                    _ => ProbeOutcome::Succeeded,
+                }
             }
             (Ok(stream), None) => {
-                tokio::task::spawn_local(liveness::close_after_server(stream));
-                true
+                tokio::task::spawn_local(close_after_server(stream));
+                ProbeOutcome::Succeeded
             }
-            (Err(ReasonCode::ConnectRefused), _) if endpoint.uses_client_port => true,
-            (Err(ReasonCode::ConnectRefused), _) if endpoint.health.is_probed_by(self.token) => {
-                endpoint.back_off(now(), ReasonCode::ConnectRefused);
-                // It stands in for a request, so an idle service's passive check stays idle.
-                if endpoint.health.demanded_at()
-                    >= self.counted_at.get().saturating_add(REFUSAL_COUNT_INTERVAL)
-                {
-                    self.counted_at.set(now());
-                    self.record_failure(&endpoint);
-                }
-                false
+            (Err(ReasonCode::ConnectRefused), _) if endpoint.uses_client_port => {
+                ProbeOutcome::Succeeded
             }
-            (Err(_), _) => false,
+            (Err(ReasonCode::ConnectRefused), _) => {
+                ProbeOutcome::Refused { demanded_at: health.reachability.demanded_at() }
+            }
+            (Err(ReasonCode::DescriptorsExhausted | ReasonCode::PortsExhausted), _) => {
+                ProbeOutcome::Inconclusive
+            }
+            (Err(_), _) => return,
         };
-        if is_reachable && endpoint.health.is_probed_by(self.token) {
-            self.record_recovery(&endpoint, started_at.elapsed());
+        let Some(actions) = record(outcome) else { return };
+        self.report(&endpoint, &actions);
+        if matches!(outcome, ProbeOutcome::Succeeded) {
+            endpoint.connect_time.record(started_at.elapsed());
+            // An active check marks a server down without an end.
+            if self.has_marked_down.get()
+                && matches!(
+                    health.snapshot(now()).status,
+                    HealthStatus::Down { remaining: Some(_) }
+                )
+            {
+                health.mark_up(now());
+            }
         }
     }
 
-    fn record_recovery(&self, endpoint: &Endpoint, elapsed: Duration) {
-        let health = &endpoint.health;
-        if health.is_in_sticky_backoff(now()) {
+    /// Informs the log and the passive health check.
+    fn report(&self, endpoint: &Endpoint, actions: &[ProbeAction]) {
+        if actions.contains(&ProbeAction::ReportOutage) {
+            tracing::warn!(server = &*self.name, "server does not answer connection attempts");
+        }
+        if actions.contains(&ProbeAction::ReportRecovery) {
             tracing::info!(server = &*self.name, "server answers connection attempts again");
         }
-        // An active check marks a server down without an end.
-        if self.has_marked_down.get()
-            && matches!(health.snapshot(now()).status, HealthStatus::Down { remaining: Some(_) })
-        {
-            health.mark_up(now());
-        }
-        endpoint.record_connected(elapsed);
-    }
-
-    /// Informs the passive health check, which no longer sees requests fail.
-    fn record_failure(&self, endpoint: &Endpoint) {
-        if let Some(pool) = self.pool.upgrade()
+        if actions.contains(&ProbeAction::CountFailure)
+            && let Some(pool) = self.pool.upgrade()
             && endpoint.health.is_up(now())
             && pool.reachability(now()) == Reachability::Reachable
         {
@@ -248,14 +179,45 @@ impl Prober {
     }
 }
 
-/// Keeps a server suspect, or in backoff.
-fn extend_state(endpoint: &Endpoint, lease: Duration) {
-    let deadline = now().saturating_add(lease);
-    if endpoint.health.is_in_backoff(now()) {
-        endpoint.health.back_off_until(deadline);
-    } else {
-        endpoint.health.suspect_until(deadline);
+async fn connect(
+    endpoint: &Endpoint,
+    client: Option<ClientAddresses>,
+) -> Result<DialedStream, ReasonCode> {
+    let connecting =
+        connect_with_timeout(endpoint, client, ConnectMode::Unknown, Some(PROBE_TIMEOUT));
+    connecting.await.map_err(|failure| failure.reason)
+}
+
+/// Ends a probe's connection, but keeps its socket until the server has accepted and closed it.
+/// Otherwise probes could fill a paused server's backlog with connections that prove nothing.
+async fn close_after_server(mut stream: DialedStream) {
+    if stream.shutdown().await.is_ok() {
+        let mut greeting = stream.take(LINGER_BYTES_MAX);
+        let mut sink = tokio::io::sink();
+        let discarding = tokio::io::copy(&mut greeting, &mut sink);
+        let _ = tokio::time::timeout(LINGER_TIMEOUT, discarding).await;
     }
+}
+
+fn find_sign_of_life(endpoint: &Endpoint, age_max: Duration) -> Option<SignOfLife> {
+    // A Unix socket without a listener refuses connections.
+    if endpoint.socket_path.is_some() {
+        return Some(SignOfLife::Acknowledgment);
+    }
+    SignOfLife::find(sockets(endpoint).filter_map(|socket| socket.delivery()), age_max)
+}
+
+fn ask_idle_connections(endpoint: &Endpoint) -> Vec<KeepAliveGuard> {
+    sockets(endpoint)
+        .filter(|socket| socket.delivery().as_ref().is_some_and(accepts_early_keep_alive))
+        .filter_map(|socket| socket.speed_up_keep_alive(KeepAlivePace::Early))
+        .take(ASKED_MAX)
+        .collect()
+}
+
+fn sockets(endpoint: &Endpoint) -> impl Iterator<Item = Arc<SharedSocket>> {
+    let addresses = endpoint.rotate_addresses().unwrap_or_default();
+    addresses.into_iter().flat_map(SharedSocket::connected_to).take(INSPECTED_MAX)
 }
 
 /// Reads the clock, because an idle worker's is up to a second behind.

@@ -10,24 +10,19 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use balance::CoarseInstant;
+use balance::reachability::{
+    DeliveryCheck, DeliveryWatch, ServerEvent, ServerState, WaitingRequest,
+};
 use exchange::ProxyError;
 use telemetry::ReasonCode;
 
-use crate::coarse_clock::{DeadlineTimer, TICK};
-use crate::net::{self, Socket};
+use crate::coarse_clock::DeadlineTimer;
+use crate::net::{KeepAliveGuard, KeepAlivePace, Socket};
 use crate::upstream::attempt::{Attempt, Reroute};
+use crate::upstream::recovery_probes;
 
 const FIRST_CHECK: Duration = Duration::from_millis(100);
-const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// A peer may delay an acknowledgment for this long. Three round trips are added.
-const ACKNOWLEDGMENT_DELAY_MAX: Duration = Duration::from_millis(200);
-/// After this silence, a firewall has probably forgotten a pooled connection.
-const STALE_CONNECTION_SILENCE: Duration = Duration::from_secs(2);
-/// After this silence, a request that cannot be resent fails, so that its client can try again.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Keepalive probes tell whether a suspect host is still working on a request that it has received.
-const SUSPECT_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// The connection that a request was sent on.
 pub(super) trait SentOn {
@@ -50,10 +45,9 @@ pub(super) struct ResponseTimer<'a> {
     sent_at: Option<Instant>,
     /// Times the checks until then, while `timer` belongs to the request body.
     upload_timer: Option<Rc<DeadlineTimer>>,
-    /// Since when the checks have found unacknowledged data, and no progress.
-    silent_since: Option<Instant>,
-    is_reported: bool,
-    has_fast_keep_alive: bool,
+    watch: DeliveryWatch,
+    /// Tells whether a suspect host is still working on a request that it has received.
+    fast_keep_alive: Option<KeepAliveGuard>,
 }
 
 impl<'a> ResponseTimer<'a> {
@@ -69,9 +63,8 @@ impl<'a> ResponseTimer<'a> {
             connection,
             sent_at: None,
             upload_timer: None,
-            silent_since: None,
-            is_reported: false,
-            has_fast_keep_alive: false,
+            watch: DeliveryWatch::default(),
+            fast_keep_alive: None,
         }
     }
 
@@ -115,9 +108,6 @@ impl<'a> ResponseTimer<'a> {
 
     #[inline(never)]
     fn check_upload(&mut self, context: &mut Context<'_>) -> Result<(), ProxyError> {
-        if !self.attempt.has_peers() {
-            return Ok(());
-        }
         let clock = &self.attempt.worker.clock;
         let timer = Rc::clone(self.upload_timer.get_or_insert_with(|| {
             let timer = clock.new_timer();
@@ -125,7 +115,7 @@ impl<'a> ResponseTimer<'a> {
             timer
         }));
         while timer.poll_expired(context) {
-            timer.set(self.check_delivery(UPLOAD_CHECK_INTERVAL)?.map(|it| clock.now() + it));
+            timer.set(self.check_delivery(None)?.map(|it| clock.now() + it));
         }
         Ok(())
     }
@@ -138,85 +128,97 @@ impl<'a> ResponseTimer<'a> {
         if self.timer.is_aborted() || deadline.is_some_and(|deadline| deadline <= now) {
             return Err(ProxyError::after_sending(ReasonCode::ResponseHeaderTimeout));
         }
-        let interval = self.check_delivery(now - sent_at).inspect_err(|_| {
-            // The kernel must not deliver the request when the host returns.
-            self.connection.with_socket(&mut Socket::reset_on_close);
-        })?;
+        let interval = self.check_delivery(Some(now - sent_at))?;
         self.timer.set(interval.map(|interval| now + interval).into_iter().chain(deadline).min());
         Ok(())
     }
 
     /// Returns the time until the next check, if one is needed.
-    fn check_delivery(&mut self, waited: Duration) -> Result<Option<Duration>, ProxyError> {
-        let (attempt, now) = (self.attempt, Instant::now());
-        let (endpoint, coarse_now) = (&attempt.server.endpoint, attempt.worker.clock.coarse_now());
-        let relaxed = attempt.has_peers().then_some(waited.min(CHECK_INTERVAL_MAX));
+    fn check_delivery(&mut self, waited: Option<Duration>) -> Result<Option<Duration>, ProxyError> {
+        let endpoint = &self.attempt.server.endpoint;
         if endpoint.socket_path.is_some() {
             return Ok(None);
         }
+        let now = CoarseInstant::from_instant(Instant::now());
+        let state = endpoint.state(now);
+        let request = WaitingRequest {
+            waited,
+            has_peers: self.attempt.has_peers(),
+            is_server_in_doubt: state != ServerState::Reachable || !endpoint.health.is_up(now),
+        };
         let mut delivery = None;
         self.connection
             .with_socket(&mut |socket| delivery = system::tcp_delivery(socket.tcp()).ok());
         let Some(delivery) = delivery else {
             // Without the kernel's account, only the probes of other requests tell.
-            if endpoint.health.is_in_sticky_backoff(coarse_now) {
+            if state == ServerState::Silent {
                 self.connection.retire();
-                self.leave_silent_server(Duration::ZERO)?;
+                self.leave_silent_server(DeliveryCheck::default())?;
             }
-            return Ok(relaxed);
+            return Ok(request.check_interval());
         };
+        let test_connected_at = || endpoint.health.reachability.machine().test_connected_at();
+        let check = self.watch.check(request, &delivery, test_connected_at, now);
         if !delivery.is_unacknowledged {
-            (self.silent_since, self.is_reported) = (None, false);
-            let is_suspect =
-                endpoint.health.is_suspect(coarse_now) || !endpoint.health.is_up(coarse_now);
-            let may_end = attempt.history.may_duplicate() || !self.has_explicit_timeout();
-            self.set_fast_keep_alive(
-                is_suspect && may_end && attempt.has_peers() && attempt.has_reachable_peer(),
-            );
-            return Ok(
-                relaxed.map(|it| if is_suspect { it.min(SUSPECT_KEEP_ALIVE / 2) } else { it })
-            );
+            self.pace_keep_alive(request);
         }
-        let since = self.silent_since.get_or_insert(now);
-        if !delivery.is_retransmitting && delivery.last_acknowledgment_age < now - *since {
-            *since = now - delivery.last_acknowledgment_age;
+        if check.has_become_late {
+            self.report_silence(now);
         }
-        let silence = now - *since;
-        let tolerance = ACKNOWLEDGMENT_DELAY_MAX + 3 * delivery.round_trip_time;
-        if silence >= tolerance {
-            if !std::mem::replace(&mut self.is_reported, true) {
-                attempt.suspect_server();
-                if self.is_established() {
-                    endpoint.health.record_silent_connection();
-                    attempt.connections.close_idle_to(attempt.server, &attempt.balancer.transport);
-                }
-                self.connection.retire();
-            }
-            self.leave_silent_server(silence)?;
+        if check.is_late {
+            self.leave_silent_server(check)?;
+            self.leave_dropped_connection(check)?;
         }
-        let is_stale = silence >= STALE_CONNECTION_SILENCE.max(4 * tolerance);
-        if is_stale && attempt.history.may_duplicate() && self.connection.is_reused() {
-            return Err(ProxyError::abandoned(ReasonCode::UpstreamResetBeforeHeaders)
-                .with_detail("a pooled connection stopped acknowledging data"));
-        }
-        // An upload in progress always has data in transit.
-        if self.sent_at.is_none() && delivery.last_acknowledgment_age < tolerance {
-            return Ok(relaxed);
-        }
-        Ok(Some((silence / 8).clamp(TICK / 2, CHECK_INTERVAL_MAX)))
+        Ok(check.next_check)
     }
 
-    /// Fails if the request is better off elsewhere.
-    fn leave_silent_server(&self, silence: Duration) -> Result<(), ProxyError> {
+    fn report_silence(&self, now: CoarseInstant) {
+        let Attempt { server, connections, balancer, .. } = self.attempt;
+        self.attempt.suspect_server();
+        if self.is_established() {
+            server.endpoint.health.reachability.record(ServerEvent::ConnectionSilent, now);
+            connections.close_idle_to(server, &balancer.transport);
+        }
+        self.connection.retire();
+    }
+
+    /// Fails if the request is better off on another server.
+    fn leave_silent_server(&self, check: DeliveryCheck) -> Result<(), ProxyError> {
         let Some(reroute) = self.find_reroute() else { return Ok(()) };
         let is_lost = self.is_established() || self.attempt.is_server_gone();
         if self.attempt.history.may_duplicate() {
             self.attempt.history.reroute.set(Some(reroute));
-        } else if !is_lost || silence < SILENCE_MAX || self.has_explicit_timeout() {
+        } else if !is_lost || !check.is_expired || self.has_explicit_timeout() {
             return Ok(());
         }
-        Err(ProxyError::abandoned(ReasonCode::UpstreamUnresponsive)
-            .with_detail("the host does not acknowledge data"))
+        Err(self.abandon(ReasonCode::UpstreamUnresponsive, "the host does not acknowledge data"))
+    }
+
+    /// Fails if the request is better off on another connection.
+    fn leave_dropped_connection(&self, check: DeliveryCheck) -> Result<(), ProxyError> {
+        let Attempt { server, connections, history, .. } = self.attempt;
+        if check.is_stale && history.may_duplicate() && self.connection.is_reused() {
+            let detail = "a pooled connection stopped acknowledging data";
+            return Err(self.abandon(ReasonCode::UpstreamResetBeforeHeaders, detail));
+        }
+        let has_worked = self.is_established() || self.watch.has_seen_acknowledgment();
+        if !has_worked || self.has_explicit_timeout() {
+            return Ok(());
+        }
+        if check.is_dropped {
+            let detail = "the connection stopped acknowledging data, although new ones work";
+            return Err(self.abandon(ReasonCode::UpstreamUnresponsive, detail));
+        }
+        if check.needs_test_connection {
+            recovery_probes::open_test_connection(&server.endpoint, connections.client);
+        }
+        Ok(())
+    }
+
+    fn abandon(&self, reason: ReasonCode, detail: &str) -> ProxyError {
+        // The kernel must not deliver the request when the host returns.
+        self.connection.with_socket(&mut Socket::reset_on_close);
+        ProxyError::abandoned(reason).with_detail(detail)
     }
 
     fn find_reroute(&self) -> Option<Reroute> {
@@ -228,7 +230,7 @@ impl<'a> ResponseTimer<'a> {
     /// Returns `true` if the server has acknowledged data on this connection. A full listen backlog
     /// can drop the data of a new one, although its handshake seemed complete.
     fn is_established(&self) -> bool {
-        self.connection.is_reused() || self.has_fast_keep_alive
+        self.connection.is_reused() || self.fast_keep_alive.is_some()
     }
 
     fn has_explicit_timeout(&self) -> bool {
@@ -236,12 +238,18 @@ impl<'a> ResponseTimer<'a> {
         transport.response_header_timeout.is_some() || transport.attempt_timeouts.is_some()
     }
 
-    #[cold]
-    fn set_fast_keep_alive(&mut self, is_fast: bool) {
-        if std::mem::replace(&mut self.has_fast_keep_alive, is_fast) != is_fast {
-            let interval = if is_fast { SUSPECT_KEEP_ALIVE } else { net::KEEP_ALIVE_INTERVAL };
+    fn pace_keep_alive(&mut self, request: WaitingRequest) {
+        let may_end = self.attempt.history.may_duplicate() || !self.has_explicit_timeout();
+        let is_fast = request.is_server_in_doubt
+            && may_end
+            && request.has_peers
+            && self.attempt.has_reachable_peer();
+        if !is_fast {
+            self.fast_keep_alive = None;
+        } else if self.fast_keep_alive.is_none() {
             self.connection.with_socket(&mut |socket| {
-                let _ = net::set_keep_alive(socket.tcp(), Some(interval));
+                self.fast_keep_alive =
+                    socket.shared().and_then(|it| it.speed_up_keep_alive(KeepAlivePace::Fast));
             });
         }
     }
@@ -254,8 +262,8 @@ impl Drop for ResponseTimer<'_> {
         if self.sent_at.is_some() {
             self.timer.extend(None);
         }
-        if self.has_fast_keep_alive {
-            self.set_fast_keep_alive(false);
+        if let Some(timer) = self.upload_timer.take() {
+            self.attempt.worker.clock.recycle_timer(timer);
         }
     }
 }

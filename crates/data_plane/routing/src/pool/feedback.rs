@@ -57,7 +57,7 @@ impl ServerPool {
         }
         let settings = self.policy.outlier_detection.as_ref()?;
         // An unreachable server returns as soon as a probe connects.
-        if endpoint.health.is_ejected(now) || endpoint.health.is_in_backoff(now) {
+        if endpoint.health.is_ejected(now) || endpoint.state(now).is_unreachable() {
             return None;
         }
         endpoint.error_rate.advance(now, settings.window.as_std());

@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use balance::reachability::ServerState;
 use balance::{CoarseInstant, LoadStats, PoolMembers, StickyCookies, StickyMatch};
 use config::keyword_enums::BalancerStrategy;
 use header_list::HeaderList;
@@ -74,7 +75,7 @@ impl ServerPool {
         let is_usable = |index: usize| {
             let is_usable = self.members[index].has_best_rank(now);
             if !is_usable {
-                self.endpoint(index).health.record_demand(now);
+                self.endpoint(index).health.reachability.record_demand(now);
             }
             is_usable
         };
@@ -147,7 +148,9 @@ impl ServerPool {
             // The zone only breaks ties.
             Some((rank, self.is_remote(index) != leaves_zone))
         };
-        self.members.iter().for_each(|member| member.endpoint.health.record_demand(now));
+        self.members
+            .iter()
+            .for_each(|member| member.endpoint.health.reachability.record_demand(now));
         let (best, first) = self.indexes().filter_map(|index| Some((rank(index)?, index))).min()?;
         let is_usable = |index| rank(index).is_some_and(|rank| rank <= best);
         // Other workers may change the ranks meanwhile.
@@ -162,15 +165,16 @@ impl ServerPool {
         let member @ Member { endpoint, tier, .. } = &self.members[index];
         let has_weight = member.effective_weight() > 0 || self.ignores_weights();
         let health = &endpoint.health;
+        let state = endpoint.state(now);
         (has_weight && endpoint.accepts_new_clients(now)).then(|| Rank {
-            is_silent: health.is_in_sticky_backoff(now),
+            is_silent: state == ServerState::Silent,
             has_failed: failed.contains(&endpoint.id),
-            is_unreachable: health.is_in_backoff(now),
+            is_unreachable: state.is_unreachable(),
             is_ejected: health.is_ejected(now),
             tier: *tier,
             // Neither a lost packet nor the order of first checks may select a second writer.
             is_unverified: health.is_unverified() && !self.is_ordered(),
-            is_suspect: health.is_suspect(now) && !self.is_ordered(),
+            is_suspect: state != ServerState::Reachable && !self.is_ordered(),
         })
     }
 
@@ -281,7 +285,7 @@ impl Member {
         let health = &self.endpoint.health;
         !self.is_reserve()
             && self.endpoint.accepts_new_clients(now)
-            && !health.is_suspect(now)
+            && self.endpoint.state(now) == ServerState::Reachable
             && !health.is_ejected(now)
             && !health.is_unverified()
     }

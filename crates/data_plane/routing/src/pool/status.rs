@@ -68,7 +68,7 @@ impl ServerPool {
             standby: self.is_standby(index, now),
             zone: zone.as_deref().map(str::to_owned),
             spillover: *is_remote,
-            unreachable: endpoint.health.is_in_backoff(now),
+            unreachable: endpoint.state(now).is_unreachable(),
             ejected: endpoint.health.is_ejected(now),
             unverified: endpoint.health.is_unverified() && endpoint.health.is_up(now),
             use_client_port: endpoint.uses_client_port,

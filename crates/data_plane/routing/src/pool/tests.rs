@@ -71,7 +71,7 @@ fn server_suspected_down_is_skipped_except_with_sticky_source_first_or_backup() 
     ] {
         let pool = pool(options, &["", second]);
         let own = pool.endpoint(pick(&pool).expect("a server").index);
-        own.health.suspect_until(now().saturating_add(Duration::from_secs(1)));
+        own.health.reachability.update(|it| it.suspect(Duration::ZERO, now()));
         assert_eq!(reached(&pool) != *own.host, moves, "{options} {second}");
         own.back_off(now(), ReasonCode::ConnectTimeout);
         assert!(!reached(&pool).contains(&*own.host), "{options} {second}");

@@ -233,3 +233,22 @@ fn dial_timeout_returns_504_when_all_servers_are_unresponsive() {
     [&a, &b].iter().for_each(|host| host.set_power(false));
     assert_eq!(answers(&start(&routes), "GET /", 1), "504");
 }
+
+#[test]
+fn write_on_a_dropped_connection_to_an_only_server_fails_and_is_not_resent() {
+    let Some((a, b)) = pair() else { return };
+    let writes = [(&a, "DELETE", "\r\n"), (&b, "POST", "Content-Length: 99\r\n\r\nx")];
+    let waiting = writes.map(|(host, method, rest)| {
+        let proxy = start(&routes("http", json!({}), &[(host, json!({}))]));
+        let mut client = send(&proxy, "GET /", "");
+        client.set_io_timeout(std::time::Duration::from_secs(60)).expect("a socket option");
+        client.read_response().expect("a response");
+        host.drop_open_connections(true);
+        client.send(format!("{method} / HTTP/1.1\r\nHost: a\r\n{rest}").as_bytes());
+        (proxy, client)
+    });
+    for (_proxy, client) in waiting {
+        assert_eq!(answer(client), "504");
+    }
+    assert_eq!((a.count("DELETE"), b.count("POST")), (0, 0));
+}

@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
+use balance::reachability::ServerState;
 use header_list::HeaderList;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -203,13 +204,14 @@ fn allowed_servers(servers: &[ModelServer], zone: &str, failed_at: Option<usize>
 
 fn set_condition(pool: &ServerPool, index: usize, condition: Condition) {
     let health = &pool.endpoint(index).health;
-    let tomorrow = now().saturating_add(Duration::from_secs(86_400));
-    health.mark_reachable();
+    let day = Duration::from_secs(86_400);
+    let hold = |state| health.reachability.update(|it| it.hold(state, day, now()));
+    health.reachability.reset();
     health.mark_up(now());
     match condition {
         Condition::Healthy => {}
-        Condition::Late => health.suspect_until(tomorrow),
-        Condition::Refusing => health.back_off_until(tomorrow),
+        Condition::Late => hold(ServerState::Suspect),
+        Condition::Refusing => hold(ServerState::Refusing),
         Condition::Down => {
             health.mark_down(now());
         }
