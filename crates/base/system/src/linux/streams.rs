@@ -2,17 +2,13 @@
 
 use std::fs::File;
 use std::io;
-use std::mem::MaybeUninit;
-use std::net;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlags, SocketFlags, recvmsg, sockopt,
-};
+use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with};
 use socket2::{Socket, TcpKeepalive};
 
@@ -110,41 +106,6 @@ pub fn tcp_delivery(socket: &impl AsFd) -> io::Result<crate::TcpDelivery> {
         last_acknowledgment_age: Duration::from_millis(last_ack_recv.into()),
         round_trip_time: Duration::from_micros(rtt.into()),
     })
-}
-
-/// Sets whether a TCP socket sends a keepalive after one idle second, or again after its probe
-/// interval. A socket without keepalives sends none.
-///
-/// # Errors
-/// If the system call fails.
-pub fn set_early_keepalive(socket: &impl AsFd, is_early: bool) -> io::Result<()> {
-    let idle = if is_early { Duration::from_secs(1) } else { sockopt::tcp_keepintvl(socket)? };
-    Ok(sockopt::set_tcp_keepidle(socket, idle)?)
-}
-
-/// Duplicates the descriptor with this number, if it is a socket that is connected to `peer`.
-///
-/// Another thread owns it, and may close it at any time. Safe code cannot borrow it, so the kernel
-/// makes the copy, by passing it over a Unix socket.
-#[must_use]
-pub fn duplicate_connected_socket(number: RawFd, peer: net::SocketAddr) -> Option<OwnedFd> {
-    use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, getpeername, sendmsg};
-
-    let is_connected = |number| getpeername(number) == Ok(SockaddrStorage::from(peer));
-    if !is_connected(number) {
-        return None;
-    }
-    let (sender, receiver) = UnixDatagram::pair().ok()?;
-    let rights = [ControlMessage::ScmRights(&[number])];
-    sendmsg::<()>(sender.as_raw_fd(), &[], &rights, MsgFlags::MSG_DONTWAIT, None).ok()?;
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut ancillary = RecvAncillaryBuffer::new(&mut space);
-    recvmsg(&receiver, &mut [], &mut ancillary, RECV_CLOEXEC | RecvFlags::DONTWAIT).ok()?;
-    let RecvAncillaryMessage::ScmRights(mut copies) = ancillary.drain().next()? else {
-        return None;
-    };
-    // The number may have been reused since the first check.
-    copies.next().filter(|copy| is_connected(copy.as_raw_fd()))
 }
 
 /// Sends part of a file with `sendfile`, and advances `offset`.

@@ -75,23 +75,6 @@ pub fn tcp_delivery(_: &impl AsFd) -> io::Result<crate::TcpDelivery> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Not supported, like [`tcp_delivery`].
-///
-/// # Errors
-/// Always.
-pub fn set_early_keepalive(_: &impl AsFd, _: bool) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-/// Not supported, like [`tcp_delivery`].
-#[must_use]
-pub fn duplicate_connected_socket(
-    _: std::os::fd::RawFd,
-    _: std::net::SocketAddr,
-) -> Option<OwnedFd> {
-    None
-}
-
 /// Not supported. Callers read the file instead.
 ///
 /// # Errors
