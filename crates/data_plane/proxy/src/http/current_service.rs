@@ -1,30 +1,74 @@
 //! Finds the current servers for a request that has waited through a reload, as behind `buffering`.
 //!
-//! The request has passed the old middlewares. It must not reach a new server past a guard that was
+//! The request has passed the old middlewares. It must not reach a new server past one that was
 //! added or changed with that server.
 
 use std::sync::Arc;
 
-use ::exchange::Stage;
-use routing::{Reachability, RouteTarget, Service, ServiceKind};
+use ::exchange::{ClientConnectionInfo, Request, RequestTarget, Stage};
+use routing::{Reachability, Route, RouteTarget, RoutingSnapshot, Service, ServiceKind};
 
 use crate::http::exchange_loop::ExchangeDriver;
 
+/// How a client's request was routed.
+pub(super) struct RouteOrigin<'s> {
+    pub(super) snapshot: &'s RoutingSnapshot,
+    pub(super) route: &'s Route,
+    /// Present if the router's middlewares may change it.
+    pub(super) target: Option<RequestTarget>,
+}
+
+impl RouteOrigin<'_> {
+    fn route_in<'a>(
+        &self,
+        snapshot: &'a RoutingSnapshot,
+        (request, connection): RequestOnConnection<'_>,
+    ) -> Option<&'a Route> {
+        let mut original = request.clone_head();
+        if let Some(target) = &self.target {
+            original.target = target.clone();
+        }
+        let route: &Route = snapshot.find_route(&original, connection)?;
+        Some(route)
+    }
+}
+
+pub(super) type RequestOnConnection<'a> = (&'a Request, &'a ClientConnectionInfo);
+
 impl ExchangeDriver<'_> {
+    /// Returns `true` if a reload has put a guard before `service` that the request has not passed.
+    pub(super) fn has_missed_guard(
+        &self,
+        service: &Service,
+        request: RequestOnConnection<'_>,
+    ) -> bool {
+        let Some(origin) = &self.origin else { return false };
+        let Some(snapshot) = self.worker.snapshot_after(origin.snapshot) else { return false };
+        let route = origin.route_in(&snapshot, request);
+        let stages = route.iter().flat_map(|route| &route.stages).chain(&service.stages);
+        stages.filter(|stage| stage.is_guard()).any(|guard| {
+            self.chain.stages.iter().all(|passed| instance(passed.stage) != instance(guard))
+        })
+    }
+
     /// Returns the current version of a load balancer, if a reload has replaced it.
     #[inline(never)]
-    pub(super) fn current_service(&self, service: &Service) -> Option<Arc<Service>> {
-        let (old_snapshot, old) = self.origin?;
-        let snapshot = self.worker.snapshot_after(old_snapshot)?;
-        let new = &snapshot.routers(self.downstream.connection)?.router(&old.name)?.route;
+    pub(super) fn current_service(
+        &self,
+        service: &Service,
+        request: RequestOnConnection<'_>,
+    ) -> Option<Arc<Service>> {
+        let origin = self.origin.as_ref()?;
+        let snapshot = self.worker.snapshot_after(origin.snapshot)?;
+        let (old, new) = (origin.route, origin.route_in(&snapshot, request)?);
         let (RouteTarget::Service(old_root), RouteTarget::Service(new_root)) =
             (&old.target, &new.target)
         else {
             return None;
         };
-        if old.rule != new.rule
+        if old.name != new.name
             || old.tls_options != new.tls_options
-            || has_new_guard(&old.stages, &new.stages)
+            || !are_same(&old.stages, &new.stages)
         {
             return None;
         }
@@ -41,7 +85,7 @@ fn find_successor<'a>(
     old: &Service,
     new: &'a Arc<Service>,
 ) -> Option<&'a Arc<Service>> {
-    if old.name != new.name || has_new_guard(&old.stages, &new.stages) {
+    if old.name != new.name || !are_same(&old.stages, &new.stages) {
         return None;
     }
     if std::ptr::eq(old, wanted) {
@@ -66,11 +110,14 @@ fn children(service: &Service) -> Vec<&Arc<Service>> {
     }
 }
 
+fn are_same(old: &[Stage], new: &[Stage]) -> bool {
+    old.iter().map(instance).eq(new.iter().map(instance))
+}
+
 /// An unchanged middleware keeps its instance across reloads.
-fn has_new_guard(old: &[Stage], new: &[Stage]) -> bool {
-    let instance = |stage: &Stage| match stage {
-        Stage::Sync { middleware, .. } => Arc::as_ptr(middleware).cast::<()>(),
+fn instance(stage: &Stage) -> *const () {
+    match stage {
+        Stage::Sync { middleware, .. } => Arc::as_ptr(middleware).cast(),
         Stage::Async { middleware, .. } => Arc::as_ptr(middleware).cast(),
-    };
-    new.iter().any(|new| new.is_guard() && old.iter().all(|old| instance(old) != instance(new)))
+    }
 }

@@ -19,6 +19,7 @@ use telemetry::{AccessRecord, ReasonCode};
 
 use crate::http::chain::{ChainStage, MiddlewareChain, RouteHop};
 use crate::http::client_connection_state::ClientContext;
+use crate::http::current_service::RouteOrigin;
 use crate::http::exchange_client::ClientSide;
 use crate::http::local_responses::{
     advertise_http3, end_with_failure, no_server, not_found, prepend_sticky_cookies,
@@ -86,7 +87,8 @@ pub(crate) async fn run(
     }
     let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
     let mut driver = ExchangeDriver::new(worker, downstream, RouteHop::Route(route));
-    driver.origin = Some((snapshot, route));
+    let target = (!route.stages.is_empty()).then(|| exchange.request.target.clone());
+    driver.origin = Some(RouteOrigin { snapshot, route, target });
     driver.enter_hop(driver.hop, exchange);
     driver.run_to_completion(exchange).await;
     if exchange.response.is_interstitial {
@@ -145,7 +147,7 @@ pub(super) struct ExchangeDriver<'s> {
     pub(super) downstream: Downstream<'s>,
     pub(super) chain: MiddlewareChain<'s>,
     /// Where a client's request was routed.
-    pub(super) origin: Option<(&'s RoutingSnapshot, &'s routing::Route)>,
+    pub(super) origin: Option<RouteOrigin<'s>>,
     /// The request may have waited since then.
     pub(super) has_waited: bool,
     /// The current router or service.

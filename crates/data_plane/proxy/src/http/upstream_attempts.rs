@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use ::exchange::{Body, Exchange, ProxyError, Request, Response, RetryLimit};
+use ::exchange::{Body, ClientConnectionInfo, Exchange, ProxyError, Request, Response, RetryLimit};
 use routing::{InFlightGuard, LoadBalancer, Pick, PickContext, QueueError, Service};
 use telemetry::{AccessRecord, ReasonCode};
 
@@ -182,6 +182,7 @@ impl<'s> ExchangeDriver<'s> {
         &self,
         (service, balancer): (&Service, &LoadBalancer),
         (request, record): (&Request, &mut AccessRecord),
+        connection: &ClientConnectionInfo,
         reroute: Option<Reroute>,
     ) -> Result<(Option<Arc<Service>>, Pick, InFlightGuard), ProxyError> {
         let failed = self.failed_servers();
@@ -198,7 +199,10 @@ impl<'s> ExchangeDriver<'s> {
             Some(admitted) => admitted,
             None => {
                 let (queued_at, origin) = (Instant::now(), (&**self.worker, &self.downstream));
-                let result = wait_for_server(origin, (&service.name, balancer), failed, pick).await;
+                let may_move = |to: &Service| !self.has_missed_guard(to, (request, connection));
+                let result =
+                    wait_for_server(origin, (&service.name, balancer), failed, pick, may_move)
+                        .await;
                 *record.queue_duration.get_or_insert_default() += queued_at.elapsed();
                 result?
             }
@@ -217,14 +221,19 @@ impl<'s> ExchangeDriver<'s> {
         balancer: &LoadBalancer,
         exchange: &mut Exchange,
     ) -> Result<Response, ProxyError> {
-        let Exchange { request, record, .. } = exchange;
+        let Exchange { request, record, connection, .. } = exchange;
         let reroute = self.attempts.reroute.take();
-        let reloaded = if self.has_waited { self.current_service(service) } else { None };
+        let reloaded = if self.has_waited {
+            self.current_service(service, (request, connection))
+        } else {
+            None
+        };
         let balancer = reloaded.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
         let current;
         let (balancer, pick, in_flight) = if balancer.pool.has_limits() {
             let admitted =
-                Box::pin(self.admit((service, balancer), (request, record), reroute)).await?;
+                Box::pin(self.admit((service, balancer), (request, record), connection, reroute))
+                    .await?;
             current = admitted.0;
             let balancer = current.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
             (balancer, admitted.1, Some(admitted.2))

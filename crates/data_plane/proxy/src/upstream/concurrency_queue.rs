@@ -20,12 +20,13 @@ pub(crate) struct Dequeued {
     pub(crate) slot: (usize, InFlightGuard),
 }
 
-/// Waits for a slot on one of the service's current servers.
+/// Waits for a slot on one of the service's current servers, if `may_move` allows those.
 pub(crate) async fn wait_for_server(
     (worker, downstream): (&Worker, &Downstream<'_>),
     (name, balancer): (&str, &LoadBalancer),
     failed: &[u64],
     pick: impl Fn(&LoadBalancer) -> Option<Pick>,
+    may_move: impl Fn(&Service) -> bool,
 ) -> Result<Dequeued, ProxyError> {
     let mut service: Option<Arc<Service>> = None;
     let waiting = balancer.pool.wait_for_slot(failed, || {
@@ -34,7 +35,9 @@ pub(crate) async fn wait_for_server(
         }
         let snapshot = worker.snapshot();
         let current = snapshot.services.get(name).and_then(|info| info.compiled.as_ref());
-        if let Some(current) = current.filter(|current| current.0.load_balancer().is_some()) {
+        if let Some(current) = current.filter(|current| current.0.load_balancer().is_some())
+            && may_move(&current.0)
+        {
             service = Some(Arc::clone(&current.0));
         }
         let balancer = service.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);

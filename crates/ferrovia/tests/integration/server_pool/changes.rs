@@ -86,3 +86,28 @@ fn buffered_upload_goes_to_the_current_server_unless_that_has_a_new_guard() {
         assert_eq!(answer(client), expected, "{root} {new_range}");
     }
 }
+
+#[test]
+fn buffered_upload_keeps_its_server_if_another_router_has_taken_its_path() {
+    let [a, b] = ["a", "b"].map(Host::start);
+    let [old, mut new] = [&a, &b].map(|host| {
+        let mut config = routes("http", json!({}), &[(host, json!({}))]);
+        let http = &mut config["http"];
+        http["middlewares"]["strip"] = json!({"stripPrefix": {"prefixes": ["/admin"]}});
+        http["middlewares"]["buffer"] = json!({"buffering": {"memRequestBodyBytes": 99}});
+        http["routers"]["r"]["middlewares"] = json!(["strip", "buffer"]);
+        config
+    });
+    new["http"]["routers"]["admin"] =
+        json!({"rule": "PathPrefix(`/admin`)", "priority": 999, "service": "s"});
+    let proxy = start(&old);
+    let mut client = proxy.connect();
+    client.send(
+        b"POST /admin/ HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n",
+    );
+    eventually("100 Continue arrives", || client.is_closed());
+    proxy.replace_file("r.yml", &new.to_string());
+    eventually("the reload is active", || answer(send(&proxy, "GET /", "")) == "b");
+    client.send(b"x");
+    assert_eq!(answer(client), "a");
+}
