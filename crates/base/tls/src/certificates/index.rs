@@ -134,7 +134,7 @@ impl CertificateIndex {
     }
 }
 
-fn is_local_ip_certificate(certificate: &Certificate) -> bool {
+pub(super) fn is_local_ip_certificate(certificate: &Certificate) -> bool {
     let info = certificate.info();
     info.issuer_name.organization == LOCAL_CA_ORGANIZATION
         && info.sans.iter().all(|name| name.parse::<IpAddr>().is_ok())

@@ -133,7 +133,14 @@ impl CertificateStore {
 
     /// Finds the certificate for clients that connect to this address without SNI.
     pub fn find_by_ip(&self, local_ip: IpAddr) -> Option<&Arc<Certificate>> {
-        self.served_index.find_by_ip(local_ip)
+        let found = self.served_index.find_by_ip(local_ip)?;
+        // Behind NAT, clients of another address arrive at this one too.
+        let covers_it = |all: &&Arc<Certificate>| {
+            index::is_local_ip_certificate(found)
+                && found.info().sans.iter().all(|name| all.info().sans.contains(name))
+                && found.info().issuer == all.info().issuer
+        };
+        Some(self.ip_fallback().filter(covers_it).unwrap_or(found))
     }
 
     /// Returns the local CA's certificate for all its IP addresses, which replaces the self-signed
