@@ -103,26 +103,9 @@ pub(crate) fn serve<R: Responder>(
                 }
                 exchange_loop::new_exchange(worker, effective_connection, request, record)
             }
-            Err(AdmissionError::Answered(response, reason)) => {
-                return Box::pin(send_rejection(
-                    client,
-                    effective_connection,
-                    responder,
-                    response,
-                    reason,
-                    record,
-                ))
-                .await;
-            }
-            Err(AdmissionError::Unreadable) => {
-                return Box::pin(reject_malformed_from(
-                    client,
-                    effective_connection,
-                    responder,
-                    StatusCode::BAD_REQUEST,
-                    record,
-                ))
-                .await;
+            Err(error) => {
+                return Box::pin(reject(client, effective_connection, responder, error, record))
+                    .await;
             }
         };
         let work = WorkScope(responder.client().timer());
@@ -211,15 +194,19 @@ async fn relay_tunnel<R: Responder>(
     .await
 }
 
-/// Responds to a well-formed request that admission rejected.
-async fn send_rejection<R: Responder>(
+/// Responds to a request that admission rejected.
+async fn reject<R: Responder>(
     client: &ClientContext<'_>,
     effective_connection: &Rc<ClientConnectionInfo>,
     responder: &R,
-    mut response: Box<Response>,
-    reason: Option<ReasonCode>,
+    error: AdmissionError,
     mut record: Box<AccessRecord>,
 ) -> R::End {
+    let AdmissionError::Answered(mut response, reason) = error else {
+        let status = StatusCode::BAD_REQUEST;
+        return reject_malformed_from(client, effective_connection, responder, status, record)
+            .await;
+    };
     let ClientContext { worker, connection, settings, .. } = *client;
     record.reason = reason;
     advertise_http3(settings, &mut response);
