@@ -6,7 +6,7 @@
 //! all, a third request gets the range.
 
 use http::header::{CONTENT_RANGE, IF_RANGE, RANGE};
-use http::{Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode, Version};
 
 use crate::{Exchange, MiddlewareFlow, Request, Response};
 
@@ -16,6 +16,8 @@ pub struct RangeGuard {
     /// The request with its range, for as long as it may be repeated.
     request: Option<Box<Request>>,
     has_requested_whole: bool,
+    /// The `Content-Range` of a 206 with the whole body, which has become a 200.
+    converted_range: Option<HeaderValue>,
 }
 
 impl RangeGuard {
@@ -31,12 +33,14 @@ impl RangeGuard {
         {
             return Self::default();
         }
-        // A body cannot be sent twice.
-        if request.body.length().is_some_and(|length| length > 0) {
+        // A body cannot be sent twice. In HTTP/3, a request without one can end in a later packet.
+        if request.body.length().map_or(request.version != Version::HTTP_3, |length| length > 0) {
             remove_range(request);
             return Self::default();
         }
-        Self { request: Some(Box::new(request.clone_head())), has_requested_whole: false }
+        let mut repeat = Box::new(request.clone_head());
+        repeat.extensions.get_or_insert_default().is_repeat = true;
+        Self { request: Some(repeat), ..Self::default() }
     }
 
     /// Returns `true` if the response phase needs this state.
@@ -44,7 +48,7 @@ impl RangeGuard {
         self.request.is_some()
     }
 
-    /// Handles a 206 or 416 response, and returns `None` for all others. `is_rewritable` tells
+    /// Handles a 206 or 416 response, and returns `None` for a whole body. `is_rewritable` tells
     /// whether the middleware applies to a whole body with this response's headers.
     pub fn on_partial_response(
         &mut self,
@@ -56,6 +60,11 @@ impl RangeGuard {
             response.status,
             StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE
         ) {
+            return None;
+        }
+        if is_rewritable && self.is_active() && covers_whole_body(response) {
+            self.converted_range = exchange.response.headers.remove(CONTENT_RANGE);
+            exchange.response.status = StatusCode::OK;
             return None;
         }
         if let Some(request) = &self.request
@@ -72,7 +81,10 @@ impl RangeGuard {
 
     /// Handles any other response that the middleware has not changed.
     pub fn on_unchanged_response(&mut self, exchange: &mut Exchange) -> MiddlewareFlow {
-        if self.has_requested_whole
+        if let Some(range) = self.converted_range.take() {
+            exchange.response.headers.insert(CONTENT_RANGE, range);
+            exchange.response.status = StatusCode::PARTIAL_CONTENT;
+        } else if self.has_requested_whole
             && exchange.response.status == StatusCode::OK
             && let Some(request) = self.request.take()
         {
@@ -89,6 +101,12 @@ impl RangeGuard {
     pub fn complete_length(response: &Response) -> Option<u64> {
         response.headers.get(CONTENT_RANGE)?.to_str().ok()?.rsplit_once('/')?.1.parse().ok()
     }
+}
+
+fn covers_whole_body(response: &Response) -> bool {
+    let Some(length @ 1..) = RangeGuard::complete_length(response) else { return false };
+    let whole = format!("bytes 0-{}/{length}", length - 1);
+    response.headers.get(CONTENT_RANGE).is_some_and(|range| *range == whole)
 }
 
 fn hides_media_type(request: &Request, response: &Response) -> bool {

@@ -81,6 +81,8 @@ impl AuthType {
 pub struct RequestExtensions {
     /// Set once a [`crate::RangeGuard`] has found that the body is not rewritten.
     pub keeps_range: bool,
+    /// See [`Request::is_repeat`].
+    pub is_repeat: bool,
     /// The client's original target, if a middleware replaced and recorded it.
     pub original_target: Option<RequestTarget>,
     /// The key for source-based load balancing, in place of the client address.
@@ -129,6 +131,12 @@ pub struct RawRequestHead {
 }
 
 impl Request {
+    /// Returns `true` if a [`crate::RangeGuard`] sends it again. Limits have already counted it.
+    #[inline]
+    pub fn is_repeat(&self) -> bool {
+        self.extensions.as_ref().is_some_and(|extensions| extensions.is_repeat)
+    }
+
     /// Creates a request without a body or headers.
     pub fn new(method: Method, target: RequestTarget, authority: Authority) -> Self {
         Self {

@@ -33,6 +33,20 @@ fn sub_filter_sends_pages_whole_and_media_in_ranges() {
     });
 }
 
+#[test]
+fn a_repeated_request_counts_once_toward_a_rate_limit() {
+    let site = TempDir::with_files("site", &[("a.html", BODY)]);
+    let limit = json!({"rateLimit": {"average": 1, "period": "1h", "burst": 1}});
+    let routes = json!({"http": {
+        "routers": {"r": {"rule": "PathPrefix(`/`)", "middlewares": ["rewrite", "limit"], "service": "s"}},
+        "middlewares": {"rewrite": replace_text(), "limit": limit},
+        "services": {"s": {"files": {"root": site.path_string("")}}},
+    }});
+    let proxy = ferrovia().routes(&format!("{routes:#}")).start();
+    assert_eq!(get_range(&proxy, "/a.html", "6-"), reply("200", "<head>much longer</head>"));
+    assert_eq!(get_range(&proxy, "/a.html", "6-").0, "429");
+}
+
 fn replace_text() -> Value {
     json!({"replaceText": {"rules": [{"text": "old", "replacement": "much longer"}]}})
 }
@@ -52,7 +66,7 @@ fn check(middleware: &Value, service: fn(&str) -> Value) {
     let proxy = ferrovia().routes(&format!("{routes:#}")).start();
     let page = proxy.get("a", "/a.html");
     assert!(page.0 == "200" && page.1.len() > BODY.len(), "{page:?}");
-    for range in ["6-", "0-1,6-8", "18-"] {
+    for range in ["0-", "6-", "0-1,6-8", "18-"] {
         assert_eq!(get_range(&proxy, "/a.html", range), page, "{range}");
     }
     assert_eq!(get_range(&proxy, "/a.gif", "6-8"), reply("206", "old"));

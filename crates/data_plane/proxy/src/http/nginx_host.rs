@@ -76,7 +76,7 @@ impl<'s> ExchangeDriver<'s> {
                 downstream,
                 service,
                 entered_stages: SmallVec::new(),
-                repeating_stage: None,
+                passed_stages: Vec::new(),
                 check: None,
             };
             let (server, clock) = (&service.server, SystemTime::now);
@@ -103,7 +103,7 @@ pub(super) async fn check_block(
         downstream,
         service,
         entered_stages: SmallVec::new(),
-        repeating_stage: None,
+        passed_stages: Vec::new(),
         check,
     };
     service.server.serve(exchange, &mut host, SystemTime::now).await;
@@ -118,8 +118,8 @@ struct NginxHost<'s> {
     service: &'s NginxService,
     /// The stages that have passed the request.
     entered_stages: SmallVec<[(&'s Stage, StageState); 2]>,
-    /// The filter for which the block runs again. It keeps its state.
-    repeating_stage: Option<(&'s Stage, StageState)>,
+    /// The stages that had passed the request before a filter repeated it. They keep their state.
+    passed_stages: Vec<(&'s Stage, StageState)>,
     /// Set for a site check, which takes over at middlewares and upstreams.
     check: Option<&'s CheckWalk<'s>>,
 }
@@ -143,8 +143,8 @@ impl<'s> NginxHost<'s> {
             };
             if matches!(flow, Ok(MiddlewareFlow::Repeat)) && repeat_count < REPEATS_MAX {
                 repeat_count += 1;
-                self.entered_stages.clear();
-                self.repeating_stage = Some((stage, state));
+                self.passed_stages =
+                    self.entered_stages.drain(..).chain([(stage, state)]).collect();
                 (exchange.response, exchange.record.reason) = (Response::default(), None);
                 let service = self.service;
                 Box::pin(service.server.serve(exchange, self, SystemTime::now)).await;
@@ -243,8 +243,9 @@ impl Host for NginxHost<'_> {
             return Box::pin(check.run_stages(stages, exchange)).await.err().map(Response::new);
         }
         for stage in &self.service.middlewares[middleware] {
-            if let Some(entered) = self.repeating_stage.take_if(|it| std::ptr::eq(it.0, stage)) {
-                self.entered_stages.push(entered);
+            if let Some(index) = self.passed_stages.iter().position(|it| std::ptr::eq(it.0, stage))
+            {
+                self.entered_stages.push(self.passed_stages.remove(index));
                 continue;
             }
             let mut state = None;

@@ -94,6 +94,9 @@ impl DigestAuth {
         match u64::from_str_radix(count, 16) {
             Ok(count) if is_hexadecimal => match self.nonces.check_and_record(nonce, count) {
                 NonceStatus::Fresh => Verdict::Right(user.clone()),
+                NonceStatus::Past | NonceStatus::Replayed if request.is_repeat() => {
+                    Verdict::Right(user.clone())
+                }
                 NonceStatus::Past => Verdict::Stale,
                 NonceStatus::Replayed | NonceStatus::Unknown => Verdict::Wrong,
             },

@@ -219,6 +219,9 @@ impl AsyncMiddleware for LocalRateLimiter {
         _state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
         let Some(bucket) = &self.limit.bucket else { return ready(MiddlewareFlow::Continue) };
+        if exchange.request.is_repeat() {
+            return ready(MiddlewareFlow::Continue);
+        }
         let source = self.limit.source.key_for(exchange);
         let outcome =
             self.take_token(bucket, source, bucket.duration_to_ticks(self.started_at.elapsed()));

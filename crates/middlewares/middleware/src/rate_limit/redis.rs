@@ -183,6 +183,9 @@ impl AsyncMiddleware for RedisRateLimiter {
     ) -> LocalFuture<'a, MiddlewareFlow> {
         // Traefik: has a bug that rejects every request if Redis is configured without an average.
         let Some(rate) = &self.rate else { return ready(MiddlewareFlow::Continue) };
+        if exchange.request.is_repeat() {
+            return ready(MiddlewareFlow::Continue);
+        }
         Box::pin(self.enforce(exchange, rate))
     }
 
