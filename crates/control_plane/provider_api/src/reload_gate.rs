@@ -17,12 +17,30 @@ pub fn await_room_to_parse(text: &str) -> ReloadClaim {
 
 /// Keeps the room to parse a text free from now on, and returns its size.
 pub fn reserve_room_to_parse(text: &str) -> u64 {
-    // Comments, indentation and certificates are long, but cost little.
-    let separators = text.bytes().filter(|byte| b":=,".contains(byte)).count();
-    let values = separators + text.matches("- ").count();
+    let values: usize = text.lines().map(count_values).sum();
     let bytes = values as u64 * BYTES_PER_VALUE + text.len() as u64;
     reload_room::reserve_for_parsing(bytes);
     bytes
+}
+
+/// Counts the keys and list items in a line of YAML, TOML or JSON. Strings and comments cost little.
+fn count_values(line: &str) -> usize {
+    let line = line.trim().as_bytes();
+    let mut count = usize::from(line.starts_with(b"- "));
+    let mut quote = None;
+    let mut previous = b' ';
+    for (index, &byte) in line.iter().enumerate() {
+        match byte {
+            _ if quote.is_some() => quote = quote.filter(|it| *it != byte || previous == b'\\'),
+            b'"' | b'\'' | b'`' => quote = Some(byte),
+            b'#' => break,
+            b':' if previous != b'"' && line.get(index + 1).is_some_and(|next| *next != b' ') => {}
+            b':' | b'=' | b',' => count += 1,
+            _ => {}
+        }
+        previous = byte;
+    }
+    count
 }
 
 /// Waits for the room to build the objects by which a configuration has grown.
@@ -81,3 +99,21 @@ const BYTES_PER_OBJECT: u64 = 3 << 10;
 const WAIT_TIME: Duration = Duration::from_secs(10);
 const ABORT_TIME: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn separators_in_strings_addresses_and_comments_are_no_values() {
+        for (line, expected) in [
+            ("  - 2001:db8::/32  # office: a, b", 1),
+            ("  - url: http://app:8080", 2),
+            ("routers:", 1),
+            (r#"{"a":["::1","x\",: y"]}"#, 2),
+            ("rule = 'Header(a, b)'", 1),
+        ] {
+            assert_eq!(count_values(line), expected, "{line}");
+        }
+    }
+}

@@ -1,5 +1,6 @@
 //! A worker's tick loop: 20 ticks a second while it works, and otherwise only when something is due.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
@@ -42,7 +43,9 @@ pub(crate) async fn run(worker: &Worker) {
             }
             worker.connection_pool.sweep(now);
             worker.pipes.close_idle();
-            if net::recheck_descriptors() || MemoryPressure::CloseIdle.is_reached() {
+            let lacks_descriptors = net::recheck_descriptors();
+            worker.workers.overload.has_descriptor_baseline.fetch_and(lacks_descriptors, Relaxed);
+            if lacks_descriptors || MemoryPressure::CloseIdle.is_reached() {
                 worker.connection_pool.close_idle();
             }
         } else if worker.connection_pool.next_sweep_at().is_some_and(|next| next <= now) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Instant, SystemTime};
 
-use exchange::Exchange;
+use exchange::{Body, Exchange};
 use http::{Method, StatusCode};
 use routing::Route;
 use smallvec::SmallVec;
@@ -34,6 +34,8 @@ pub(crate) struct Work {
     stalled_bytes: Cell<Option<(u32, u32)>>,
     /// The size of its request head, if that is large.
     head_bytes: u32,
+    /// What the client of a stream may send before anything reads its body.
+    unread_upload_bytes: Cell<u32>,
     /// Bytes that it has read from its own sockets, and the receive buffer of the last of those.
     read_bytes: Cell<u64>,
     receive_buffer_bytes: Cell<u32>,
@@ -70,6 +72,7 @@ impl Work {
             has_backpressure: Cell::new(false),
             stalled_bytes: Cell::new(None),
             head_bytes: 0,
+            unread_upload_bytes: Cell::new(0),
             read_bytes: Cell::new(0),
             receive_buffer_bytes: Cell::new(0),
             account: OnceCell::new(),
@@ -80,6 +83,14 @@ impl Work {
     #[inline]
     pub(crate) fn record_request(&mut self, route: &Route, exchange: &Exchange, head_bytes: u32) {
         let request = &exchange.request;
+        if !self.has_own_client_socket
+            && let Body::Stream(body) = &request.body
+        {
+            let window = body.remaining().unwrap_or(u64::MAX).min(INITIAL_WINDOW.into());
+            self.unread_upload_bytes.set(window as u32);
+            self.load.buffer_bytes.fetch_add(window, Relaxed);
+        }
+        let head_bytes = head_bytes.saturating_add(request.headers.len() as u32 * FIELD_BYTES);
         if u64::from(head_bytes) > WORK_BYTES / 2 {
             // It is held as received, and as sent.
             self.head_bytes = head_bytes.saturating_mul(2);
@@ -104,6 +115,13 @@ impl Work {
     pub(crate) fn record_shared_upstream(&self) {
         if self.has_own_upstream_socket.replace(false) {
             self.load.subtract(0, 1);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn record_upload_started(&self) {
+        if self.unread_upload_bytes.get() > 0 {
+            self.load.buffer_bytes.fetch_sub(self.unread_upload_bytes.take().into(), Relaxed);
         }
     }
 
@@ -167,7 +185,7 @@ impl Work {
         let charged_bytes = self.account.get().map_or(0, |account| account.bytes());
         WORK_BYTES
             + u64::from(self.head_bytes)
-            + u64::from(buffer_bytes)
+            + u64::from(buffer_bytes + self.unread_upload_bytes.get())
             + socket_bytes
             + charged_bytes
     }
@@ -198,6 +216,7 @@ impl Drop for Work {
         let descriptors =
             u8::from(self.has_own_client_socket) + u8::from(self.has_own_upstream_socket.get());
         self.load.subtract(1, descriptors);
+        self.record_upload_started();
         if self.head_bytes > 0 || self.stalled_bytes.get().is_some() {
             self.load.buffer_bytes.fetch_sub(self.head_bytes.into(), Relaxed);
             self.update_stall(false);
@@ -216,6 +235,8 @@ fn truncate(text: &[u8]) -> &[u8] {
     &text[..text.len().min(TEXT_BYTES_MAX)]
 }
 
+/// A header beyond its text.
+const FIELD_BYTES: u32 = 40;
 /// A chunk that waits, and its TLS record.
 const STALLED_CHUNK_BYTES: u32 = 32 << 10;
 /// Unsent and unacknowledged data.

@@ -328,7 +328,8 @@ impl Session {
                 if has_started {
                     socket.shrink_read_buffer();
                     client.timer.mark_incomplete(self.worker.clock.now());
-                    let is_too_large = socket.read_buffer.len() > SMALL_HEAD_BYTES_MAX
+                    let divisor = if MemoryPressure::AbortRequests.is_reached() { 8 } else { 1 };
+                    let is_too_large = socket.read_buffer.len() > SMALL_HEAD_BYTES_MAX / divisor
                         && MemoryPressure::RefuseRequests.is_reached();
                     let is_expired = client.timer.poll_expired(context);
                     return if is_expired || is_too_large || client.timer.is_evicted() {

@@ -10,8 +10,10 @@ use std::task::{Context, Poll};
 use codec::StreamError;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
 
+use crate::current_work;
 use crate::http::exchange_client::ClientStream;
 use crate::multiplexed::{Stream, StreamProtocol};
+use crate::work::Work;
 
 /// Reads a request body from a stream.
 pub(crate) struct RequestBody<C: StreamProtocol> {
@@ -75,6 +77,7 @@ impl<C: StreamProtocol> BodyStream for RequestBody<C> {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
+        current_work::with(Work::record_upload_started);
         if let Some(peeked) = self.peeked_frame.take() {
             return Poll::Ready(peeked);
         }

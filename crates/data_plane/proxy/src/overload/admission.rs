@@ -89,6 +89,9 @@ pub(crate) fn record_response(
             }
         }
         work.status.set(Some(exchange.response.status));
+        if net::were_descriptors_short() && exchange.record.reason.is_none() {
+            descriptors::record_success(worker, &work.load);
+        }
         if MemoryPressure::RefuseRequests.is_reached() {
             refuse_excess_download(worker, &work.load, exchange);
         }

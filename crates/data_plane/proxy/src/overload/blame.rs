@@ -21,16 +21,20 @@ pub(crate) struct Blame {
 
 impl Blame {
     /// `lost` is how much less is `free` than when the resource began to run short.
+    /// `uncounted_gain` is the part that the process has taken, but counts toward no service.
     pub(super) fn new(
         holdings: impl Iterator<Item = Holding> + Clone,
         free: u64,
         lost: u64,
+        uncounted_gain: u64,
     ) -> Self {
         let gained: u64 = holdings.clone().map(|holding| holding.gained).sum();
         let total = holdings.clone().map(|holding| holding.held).sum();
-        let is_caused_by_gains = gained > lost / 4;
+        let is_caused_by_gains = gained + uncounted_gain / 2 > lost / 4;
         let mut blame = Self { is_caused_by_gains, top_rank: 0, free, total, largest_cause: 0 };
         blame.top_rank = holdings.clone().map(|holding| blame.rank(holding)).max().unwrap_or(0);
+        // A service may hold more than it counts for, but a tiny gain explains nothing.
+        blame.top_rank = blame.top_rank.max(uncounted_gain / 16);
         let causes = holdings.filter(|holding| blame.is_cause(*holding));
         blame.largest_cause = causes.map(|holding| holding.held).max().unwrap_or(0);
         blame

@@ -4,12 +4,10 @@
 //! thread could react.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::SystemTime;
 
 use telemetry::saturation::ServiceLoad;
 
 use super::blame::{Blame, Holding, REQUESTS_GUARANTEED};
-use super::state::RETRY_AFTER_SECONDS;
 use crate::net::{self, DescriptorUse};
 use crate::worker::Worker;
 
@@ -27,9 +25,17 @@ pub(super) fn causes_shortage(worker: &Worker, load: &ServiceLoad) -> bool {
         true => DescriptorUse::RefuseLargest,
         false => DescriptorUse::RefuseSmaller,
     };
-    let is_scarce = || DescriptorUse::from_count(holding.held) >= step || step.is_reached();
+    let is_responding = unix_seconds(worker).abs_diff(load.responded_at.load(Relaxed)) <= 1;
+    let is_scarce = || {
+        DescriptorUse::from_count(holding.held) >= step
+            || match is_responding {
+                // It may reuse the descriptors of its finished requests, so that a burst passes.
+                true => DescriptorUse::measure() >= step,
+                false => step.is_reached(),
+            }
+    };
     // Connections without a request can hold the descriptors. Refusals would not help then.
-    if holding.held.max(blame.total) < limit / 8
+    if holding.held.max(blame.total) < limit / 4
         || load.in_flight() < REQUESTS_GUARANTEED
         || !blame.is_cause(holding)
         || !is_scarce()
@@ -40,11 +46,18 @@ pub(super) fn causes_shortage(worker: &Worker, load: &ServiceLoad) -> bool {
     is_scarce()
 }
 
+/// Notes a successful response during a shortage.
+#[cold]
+pub(super) fn record_success(worker: &Worker, load: &ServiceLoad) {
+    load.responded_at.store(unix_seconds(worker), Relaxed);
+}
+
+fn unix_seconds(worker: &Worker) -> u64 {
+    util::unix_seconds(worker.clock.to_wall_time(worker.clock.now()))
+}
+
 fn assign_blame(worker: &Worker, limit: u64) -> Blame {
-    let now = util::unix_seconds(SystemTime::now());
-    let short_at = worker.workers.overload.descriptors_short_at.swap(now, Relaxed);
-    let is_new_shortage = now.abs_diff(short_at) > *RETRY_AFTER_SECONDS.end()
-        && !DescriptorUse::RefuseLargest.is_reached();
+    let is_new_shortage = !worker.workers.overload.has_descriptor_baseline.swap(true, Relaxed);
     let mut holdings = Vec::new();
     ServiceLoad::for_each(|load| {
         if is_new_shortage || load.descriptors() < load.descriptors_before.load(Relaxed) {
@@ -53,7 +66,7 @@ fn assign_blame(worker: &Worker, limit: u64) -> Blame {
         holdings.extend((load.descriptors() > 0).then(|| holding_of(load)));
     });
     // Refusals begin halfway between the first step and the pause of the listeners.
-    Blame::new(holdings.iter().copied(), limit / 16, limit / 16)
+    Blame::new(holdings.iter().copied(), limit / 16, limit / 16, 0)
 }
 
 fn holding_of(load: &ServiceLoad) -> Holding {

@@ -58,6 +58,7 @@ pub(super) struct MemoryPolicy {
     resting_bytes: u64,
     /// Its growth beyond what services hold: idle connections, caches and the allocator's slack.
     uncounted_bytes: u64,
+    uncounted_bytes_before: u64,
     /// The size of a running reload, and when its memory is back at the latest.
     reload: Option<(u64, Instant)>,
     services: HashMap<usize, ServiceState>,
@@ -125,7 +126,12 @@ impl MemoryPolicy {
         };
         self.track_gains(sample.services, free_bytes < marks.shortage);
         let holdings = self.services.values().map(|service| service.holding);
-        let blame = Blame::new(holdings, free_bytes, marks.shortage.saturating_sub(free_bytes));
+        // In the end, some service must pay even for what none is known to hold.
+        let must_blame = free_bytes < marks.abort / 2 || sample.reload.waiting_bytes > 0;
+        let uncounted_gain =
+            if must_blame { 0 } else { self.uncounted_bytes - self.uncounted_bytes_before };
+        let lost_bytes = marks.shortage.saturating_sub(free_bytes);
+        let blame = Blame::new(holdings, free_bytes, lost_bytes, uncounted_gain);
         self.move_ceilings(&sample, &marks, &blame);
         let abort_shares = self.plan_aborts(&sample, traffic_bytes, marks.abort, &blame);
         self.connection_ceiling = (free_bytes < marks.pause)
@@ -191,6 +197,9 @@ impl MemoryPolicy {
     }
 
     fn track_gains(&mut self, samples: &[ServiceSample], is_short: bool) {
+        if !is_short || self.uncounted_bytes < self.uncounted_bytes_before {
+            self.uncounted_bytes_before = self.uncounted_bytes;
+        }
         let previous = std::mem::take(&mut self.services);
         for &ServiceSample { id, in_flight, bytes } in samples {
             let mut service = previous.get(&id).copied().unwrap_or_default();

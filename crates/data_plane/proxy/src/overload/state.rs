@@ -37,8 +37,8 @@ pub(crate) struct OverloadState {
     pub(crate) is_monitor_idle: AtomicBool,
     /// `core.disableLoadShedding`.
     pub(crate) is_disabled: AtomicBool,
-    /// When a request last found descriptors short, in Unix seconds.
-    pub(crate) descriptors_short_at: AtomicU64,
+    /// Whether services have noted their descriptors in the current shortage.
+    pub(crate) has_descriptor_baseline: AtomicBool,
 }
 
 impl Default for OverloadState {
@@ -51,7 +51,7 @@ impl Default for OverloadState {
             monitor: OnceLock::new(),
             has_activity: AtomicBool::new(false),
             is_disabled: AtomicBool::new(false),
-            descriptors_short_at: AtomicU64::new(0),
+            has_descriptor_baseline: AtomicBool::new(false),
             is_monitor_idle: AtomicBool::new(false),
         }
     }

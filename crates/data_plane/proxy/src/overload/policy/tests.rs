@@ -163,6 +163,18 @@ fn a_refused_site_makes_way_for_a_smaller_one() {
 }
 
 #[test]
+fn uncounted_growth_is_not_blamed_on_a_steady_site() {
+    let mut container = Container::start(128, 12);
+    container.run(100, [30, 0]);
+    while container.free_bytes() > 8 * MIB {
+        container.resting_bytes += MIB;
+        container.run(1, [0, 0]);
+    }
+    assert_eq!(container.decision.pressure, MemoryPressure::AbortRequests);
+    container.assert_unharmed(CHAT);
+}
+
+#[test]
 fn a_ceiling_ends_after_the_flood() {
     let mut container = Container::start(128, 12);
     container.run(500, [0, 5]);
