@@ -130,6 +130,7 @@ fn every_option_is_a_traefik_flag_or_listed_extension() {
         "cluster.storetls.cert",
         "cluster.storetls.insecureskipverify",
         "cluster.storetls.key",
+        "core.disableloadshedding",
         "core.memorylimit",
         "core.workers",
         "core.zone",
