@@ -38,6 +38,8 @@ pub(super) struct Tally {
     pub(super) arrived: usize,
     /// Requests that have reached the upstream and not ended.
     pub(super) held: usize,
+    /// All unfinished requests, including uploads that the server does not have yet.
+    pub(super) open: usize,
     pub(super) refused: usize,
     /// Requests that failed after they had reached the upstream.
     pub(super) cut: usize,
@@ -99,8 +101,11 @@ impl Crowd {
         let mut is_new = true;
         while let Ok(turn) = self.turns.acquire().await {
             self.tally().arrived += usize::from(std::mem::take(&mut is_new));
+            self.tally().open += 1;
             // Boxed, because most clients only wait.
-            let Some(delay) = Box::pin(self.attempt(client, turn)).await else { return };
+            let delay = Box::pin(self.attempt(client, turn)).await;
+            self.tally().open -= 1;
+            let Some(delay) = delay else { return };
             sleep(delay).await;
         }
     }

@@ -98,7 +98,7 @@ impl Trial<'_> {
         let result = self.run_busy_site().await;
         // A client that does not read notices a cut only after the release.
         self.innocent_upstream.is_holding.send_replace(false);
-        self.wait(self.case.scale(PHASE_TIMEOUT), || crowd.tally().held == 0).await?;
+        self.wait(self.case.scale(PHASE_TIMEOUT), || crowd.tally().open == 0).await?;
         self.proxy.check_running()?;
         let tally = crowd.tally();
         let (kept, clients) = (tally.completed.len(), tally.clients);
@@ -233,13 +233,13 @@ impl Trial<'_> {
 
         crowd.stop_arrivals();
         self.upstream.is_holding.send_replace(false);
-        self.wait(self.case.scale(PHASE_TIMEOUT), || crowd.tally().held == 0).await?;
+        self.wait(self.case.scale(PHASE_TIMEOUT), || crowd.tally().open == 0).await?;
         let tally = crowd.tally();
         let served =
             tally.completed.iter().filter(|admitted_at| **admitted_at < plateau_start).count();
         self.report.add_measurement(format!("{served} served ({}%)", served * 100 / fit));
         self.report.expect(served >= served_min, || "the busy site served too few".to_owned());
-        self.report.expect(tally.held == 0, || format!("{} responses never ended", tally.held));
+        self.report.expect(tally.open == 0, || format!("{} responses never ended", tally.open));
         Ok(())
     }
 
