@@ -107,7 +107,10 @@ impl SpoolFile {
     ) -> JoinHandle<io::Result<Bytes>> {
         let spooled = Arc::clone(self);
         spawn_file_io(move || {
-            let length = usize::try_from(remaining).unwrap_or(usize::MAX).min(CHUNK_BYTES);
+            // When a stalled upstream resumes, all of its uploads read a chunk at once.
+            let divisor = if MemoryPressure::LimitCredit.is_reached() { 8 } else { 1 };
+            let length =
+                usize::try_from(remaining).unwrap_or(usize::MAX).min(CHUNK_BYTES / divisor);
             let mut piece = vec![0; length];
             spooled.file.read_exact_at(&mut piece, offset)?;
             Ok(piece.into())
