@@ -34,7 +34,7 @@ pub(crate) struct Work {
     stalled_bytes: Cell<Option<(u32, u32)>>,
     /// The size of its request head, if that is large.
     head_bytes: u32,
-    /// What the client of a stream may send before anything reads its body.
+    /// What the client of a stream may send while nothing reads its body.
     unread_upload_bytes: Cell<u32>,
     /// Bytes that it has read from its own sockets, and the receive buffer of the last of those.
     read_bytes: Cell<u64>,
@@ -86,9 +86,7 @@ impl Work {
         if !self.has_own_client_socket
             && let Body::Stream(body) = &request.body
         {
-            let window = body.remaining().unwrap_or(u64::MAX).min(INITIAL_WINDOW.into());
-            self.unread_upload_bytes.set(window as u32);
-            self.load.buffer_bytes.fetch_add(window, Relaxed);
+            self.record_unread_upload(body.remaining());
         }
         let head_bytes = head_bytes.saturating_add(request.headers.len() as u32 * FIELD_BYTES);
         if u64::from(head_bytes) > WORK_BYTES / 2 {
@@ -118,10 +116,13 @@ impl Work {
         }
     }
 
+    /// Notes how much of a stream's body may wait for its reader. `None` is an unknown length.
     #[inline]
-    pub(crate) fn record_upload_started(&self) {
-        if self.unread_upload_bytes.get() > 0 {
-            self.load.buffer_bytes.fetch_sub(self.unread_upload_bytes.take().into(), Relaxed);
+    pub(crate) fn record_unread_upload(&self, bytes: Option<u64>) {
+        let bytes = bytes.unwrap_or(u64::MAX).min(INITIAL_WINDOW.into());
+        let previous = u64::from(self.unread_upload_bytes.replace(bytes as u32));
+        if bytes != previous {
+            self.load.buffer_bytes.fetch_add(bytes.wrapping_sub(previous), Relaxed);
         }
     }
 
@@ -153,11 +154,8 @@ impl Work {
     /// Under backpressure, every buffer between the sender and the receiver fills.
     #[inline(never)]
     fn update_stall(&self, is_stalled: bool) {
-        let next = is_stalled.then(|| {
-            let is_stream_upload = !self.has_own_client_socket && self.status.get().is_none();
-            let window = if is_stream_upload { INITIAL_WINDOW } else { 0 };
-            (STALLED_CHUNK_BYTES + window, self.receive_buffer_bytes.get() + STALLED_SOCKET_BYTES)
-        });
+        let next = is_stalled
+            .then(|| (STALLED_CHUNK_BYTES, self.receive_buffer_bytes.get() + STALLED_SOCKET_BYTES));
         let previous = self.stalled_bytes.replace(next);
         if previous == next {
             return;
@@ -216,7 +214,7 @@ impl Drop for Work {
         let descriptors =
             u8::from(self.has_own_client_socket) + u8::from(self.has_own_upstream_socket.get());
         self.load.subtract(1, descriptors);
-        self.record_upload_started();
+        self.record_unread_upload(Some(0));
         if self.head_bytes > 0 || self.stalled_bytes.get().is_some() {
             self.load.buffer_bytes.fetch_sub(self.head_bytes.into(), Relaxed);
             self.update_stall(false);

@@ -13,7 +13,6 @@ use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use crate::current_work;
 use crate::http::exchange_client::ClientStream;
 use crate::multiplexed::{Stream, StreamProtocol};
-use crate::work::Work;
 
 /// Reads a request body from a stream.
 pub(crate) struct RequestBody<C: StreamProtocol> {
@@ -63,21 +62,10 @@ impl<C: StreamProtocol> RequestBody<C> {
         Body::Stream(Box::new(self))
     }
 
-    /// Releases the capacity of the data yielded so far.
-    fn release_capacity(&mut self) {
-        let unreleased = std::mem::take(&mut self.unreleased_bytes);
-        if unreleased > 0 {
-            self.stream.release_capacity(unreleased);
-        }
-    }
-}
-
-impl<C: StreamProtocol> BodyStream for RequestBody<C> {
-    fn poll_frame(
+    fn poll_next(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
-        current_work::with(Work::record_upload_started);
         if let Some(peeked) = self.peeked_frame.take() {
             return Poll::Ready(peeked);
         }
@@ -106,6 +94,27 @@ impl<C: StreamProtocol> BodyStream for RequestBody<C> {
             }
         }
         Poll::Ready(self.stream.take_trailers().map(|trailers| Ok(BodyFrame::Trailers(trailers))))
+    }
+
+    /// Releases the capacity of the data yielded so far.
+    fn release_capacity(&mut self) {
+        let unreleased = std::mem::take(&mut self.unreleased_bytes);
+        if unreleased > 0 {
+            self.stream.release_capacity(unreleased);
+        }
+    }
+}
+
+impl<C: StreamProtocol> BodyStream for RequestBody<C> {
+    fn poll_frame(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
+        let polled = self.poll_next(context);
+        let has_data = matches!(polled, Poll::Ready(Some(Ok(BodyFrame::Data(_)))));
+        let unread_bytes = if has_data { self.remaining() } else { Some(0) };
+        current_work::with(|work| work.record_unread_upload(unread_bytes));
+        polled
     }
 
     fn remaining(&self) -> Option<u64> {

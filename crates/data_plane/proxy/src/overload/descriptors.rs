@@ -27,7 +27,7 @@ pub(super) fn causes_shortage(worker: &Worker, load: &ServiceLoad) -> bool {
     };
     let is_responding = unix_seconds(worker).abs_diff(load.responded_at.load(Relaxed)) <= 1;
     let is_scarce = || {
-        DescriptorUse::from_count(holding.held) >= step
+        DescriptorUse::from_count(load.descriptors()) >= step
             || match is_responding {
                 // It may reuse the descriptors of its finished requests, so that a burst passes.
                 true => DescriptorUse::measure() >= step,
@@ -35,7 +35,7 @@ pub(super) fn causes_shortage(worker: &Worker, load: &ServiceLoad) -> bool {
             }
     };
     // Connections without a request can hold the descriptors. Refusals would not help then.
-    if holding.held.max(blame.total) < limit / 4
+    if blame.total.max(2 * load.in_flight() as u64) < limit / 4
         || load.in_flight() < REQUESTS_GUARANTEED
         || !blame.is_cause(holding)
         || !is_scarce()
@@ -60,16 +60,18 @@ fn assign_blame(worker: &Worker, limit: u64) -> Blame {
     let is_new_shortage = !worker.workers.overload.has_descriptor_baseline.swap(true, Relaxed);
     let mut holdings = Vec::new();
     ServiceLoad::for_each(|load| {
-        if is_new_shortage || load.descriptors() < load.descriptors_before.load(Relaxed) {
-            load.descriptors_before.store(load.descriptors(), Relaxed);
+        let held = holding_of(load).held;
+        if is_new_shortage || held < load.descriptors_before.load(Relaxed) {
+            load.descriptors_before.store(held, Relaxed);
         }
-        holdings.extend((load.descriptors() > 0).then(|| holding_of(load)));
+        holdings.extend((held > 0).then(|| holding_of(load)));
     });
     // Refusals begin halfway between the first step and the pause of the listeners.
     Blame::new(holdings.iter().copied(), limit / 16, limit / 16, 0)
 }
 
 fn holding_of(load: &ServiceLoad) -> Holding {
-    let held = load.descriptors();
+    // A stream has no socket of its own, but it keeps a connection open, and may have a file.
+    let held = load.descriptors().max(load.in_flight() as u64);
     Holding { held, gained: held.saturating_sub(load.descriptors_before.load(Relaxed)) }
 }

@@ -63,7 +63,7 @@ pub(super) struct MemoryPolicy {
     reload: Option<(u64, Instant)>,
     services: HashMap<usize, ServiceState>,
     connection_ceiling: Option<usize>,
-    /// When it was, and the least that traffic has held since.
+    /// When it was, and the least that the process has held since.
     last_abort: Option<(Instant, u64)>,
     sampled_at: Option<Instant>,
 }
@@ -261,13 +261,15 @@ impl MemoryPolicy {
         let deficit = mark.saturating_sub(free_bytes);
         let depth = deficit as f64 / mark.max(1) as f64;
         let is_for_reload = sample.reload.overdue_bytes > 0;
+        // During a reload, growth that is not counted looks like the configuration.
+        let own_bytes = self.resting_bytes + traffic_bytes;
         // The allocator reuses freed memory that it cannot return, so only growth is urgent.
         let (is_growing, is_due) = match &mut self.last_abort {
             None => (blame.is_caused_by_gains && !is_for_reload, true),
             Some((time, least_bytes)) => {
-                *least_bytes = traffic_bytes.min(*least_bytes);
+                *least_bytes = own_bytes.min(*least_bytes);
                 let is_due = (depth > 0.5 || is_for_reload) && sample.now >= *time + SETTLE_TIME;
-                (traffic_bytes > *least_bytes + mark / 8, is_due)
+                (own_bytes > *least_bytes + mark / 8, is_due)
             }
         };
         // While there is time, closing idle connections and shrinking caches come first.
@@ -276,7 +278,7 @@ impl MemoryPolicy {
         if deficit == 0 || !is_useful || !(is_growing || is_due) {
             return HashMap::default();
         }
-        self.last_abort = Some((sample.now, traffic_bytes));
+        self.last_abort = Some((sample.now, own_bytes));
         let victims = || self.services.iter().filter(|(_, it)| blame.is_main_cause(it.holding));
         let held: u64 = victims().map(|(_, service)| service.holding.held).sum();
         let urgency = if is_growing { depth * depth } else { 0.0 };

@@ -175,6 +175,18 @@ fn uncounted_growth_is_not_blamed_on_a_steady_site() {
 }
 
 #[test]
+fn uncounted_growth_during_a_reload_does_not_get_the_process_killed() {
+    let mut container = Container::start(128, 12);
+    container.run(500, [0, 5]);
+    container.reload.running_bytes = Some(1);
+    for _ in 0..60 {
+        container.resting_bytes += MIB;
+        container.run(1, [0, 0]);
+    }
+    assert!(container.sites[FILES].aborted > 0);
+}
+
+#[test]
 fn a_ceiling_ends_after_the_flood() {
     let mut container = Container::start(128, 12);
     container.run(500, [0, 5]);
