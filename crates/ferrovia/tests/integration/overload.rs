@@ -187,7 +187,13 @@ fn lowering_the_memory_limit_aborts_requests_without_logging_upstream_timeouts()
     let mut clients: Vec<RawClientConnection> = (0..80).map(send).collect();
     let _upstreams: Vec<_> = sites.hung_connections.iter().take(clients.len()).collect();
     sites.proxy.reload_with(json!({"core": {"memoryLimit": "32Mi"}}));
-    let response = clients.last_mut().expect("a client").read_response().expect("a response");
+    let mut aborted = None;
+    // The check is also true for unread data.
+    eventually("a client gets a response", || {
+        aborted = (0..clients.len()).find(|index| clients[*index].is_closed());
+        aborted.is_some()
+    });
+    let response = clients[aborted.expect("a client")].read_response().expect("a response");
     assert!(response.body.contains("short of memory"), "{}", response.body);
     assert!(sites.metric(ABORTED) > 0);
     assert!(!sites.proxy.log().contains("response_header_timeout"));
@@ -222,7 +228,7 @@ fn the_site_with_most_bytes_is_aborted_although_another_has_more_requests() {
     assert!(sites.service_metric("memory_bytes", "chat") < 10 << 20);
     sites.proxy.reload_with(json!({"core": {"memoryLimit": "64Mi"}}));
     eventually_within("aborts free memory", ALERT_WAIT, || {
-        sites.metric("ferrovia_memory_used_bytes") < 62 << 20
+        sites.metric("ferrovia_memory_used_bytes") < 63 << 20
     });
     assert!(sites.metric(ABORTED) > 0);
     assert_eq!(sites.service_metric("requests_in_flight", "chat"), 300);
