@@ -46,7 +46,7 @@ pub(super) struct ResponseTimer<'a> {
     /// Times the checks until then, while `timer` belongs to the request body.
     upload_timer: Option<Rc<DeadlineTimer>>,
     watch: DeliveryWatch,
-    /// Tells whether a suspect host is still working on a request that it has received.
+    /// Probes a suspect host while the request waits for its response.
     fast_keep_alive: Option<KeepAliveGuard>,
 }
 

@@ -300,7 +300,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Waits for a condition, but no longer than `limit`. Fails if the proxy or the neighbor exits.
+    /// Waits for a condition, for at most `limit`. Fails if the proxy or the neighbor exits.
     async fn wait(&mut self, limit: Duration, is_done: impl Fn() -> bool) -> Result<()> {
         let started_at = Instant::now();
         while !is_done() && started_at.elapsed() < limit {
