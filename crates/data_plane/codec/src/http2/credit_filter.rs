@@ -172,8 +172,7 @@ impl Http2CreditFilter {
             let is_empty =
                 head.kind == DATA && head.length == padding && !head.has_flag(END_STREAM);
             if is_empty && (1..=self.last_opened_stream).contains(&head.stream) {
-                frame[..HEAD_LENGTH]
-                    .copy_from_slice(&FrameHead { kind: IGNORED, ..head }.to_bytes());
+                frame[KIND_OFFSET] = IGNORED;
                 self.refund_padding(CONNECTION, padding);
             }
             start += HEAD_LENGTH + head.length;
@@ -227,6 +226,8 @@ impl Http2CreditFilter {
 const SMALL_FRAME_BYTES_MAX: usize = 256;
 /// A frame type without a meaning (RFC 9113, 5.5).
 const IGNORED: u8 = 0xff;
+/// The position of the type in a frame header.
+const KIND_OFFSET: usize = 3;
 /// The stream ID of the whole connection.
 const CONNECTION: u32 = 0;
 const PREFACE_LENGTH: usize = 24;
@@ -314,6 +315,14 @@ mod tests {
             );
             assert_eq!((filter.streams.len(), filter.grants.len()), (1, 0));
         }
+    }
+
+    #[test]
+    fn hidden_frame_keeps_its_reserved_bit() {
+        let stream = 1 << 31 | 1;
+        let mut empty = frame(DATA, 0, stream, b"");
+        with_streams(&[1]).handle_incoming(&mut empty).expect("a valid frame");
+        assert_eq!(empty, frame(IGNORED, 0, stream, b""));
     }
 
     #[test]
