@@ -72,9 +72,7 @@ impl RunningProxy {
     /// Returns the number of the active configuration, and whether the newest was rejected.
     #[track_caller]
     pub fn generation(&self) -> (u64, bool) {
-        let (_, body) = get(self.api(), "localhost", "/api/overview");
-        let generation = &serde_json::from_str::<Value>(&body).expect("JSON")["generation"];
-        (generation["number"].as_u64().expect("a number"), generation["rejected"] == true)
+        generation(self.api())
     }
 
     /// Merges settings into the static configuration file. `null` removes a key.
@@ -160,6 +158,14 @@ impl RunningProxy {
     pub fn log(&self) -> String {
         self.process.read_log()
     }
+}
+
+/// Like [`RunningProxy::generation`], for the API at this address.
+#[track_caller]
+pub fn generation(api: SocketAddr) -> (u64, bool) {
+    let (_, body) = get(api, "localhost", "/api/overview");
+    let generation = &serde_json::from_str::<Value>(&body).expect("JSON")["generation"];
+    (generation["number"].as_u64().expect("a number"), generation["rejected"] == true)
 }
 
 /// Sends a GET on a new connection. Returns status and body, both empty without a response.

@@ -22,6 +22,7 @@ use testkit::client::RawClientConnection;
 use testkit::ports::ReservedPort;
 use testkit::proxy_builder::ProxyBuilder;
 use testkit::proxy_process::ProxyProcess;
+use testkit::running_proxy::generation;
 use testkit::temp_dir::TempDir;
 use testkit::wait::{eventually_within, wait_for};
 
@@ -352,27 +353,31 @@ fn upgrade_with_an_invalid_configuration_loses_no_route() {
     let site = Site::prepare();
     // Nothing can be stored below a file.
     site.configure("dataDir: data", "dataDir: static.yml/data");
+    let port = ReservedPort::reserve().expect("a free port");
+    let api = port.address();
+    site.configure(
+        "entryPoints:",
+        &format!("api: {{insecure: true}}\nentryPoints:\n  traefik: {{address: '{api}'}}"),
+    );
     let proxy = site.start();
-    let file = site.directory.join("d.yml");
-    let good = fs::read_to_string(&file).expect("the routes");
+    eventually_within("the API", TIMEOUT, || TcpStream::connect(api).is_ok());
+    let is_rejected = || generation(api).1;
+    let good = fs::read_to_string(site.directory.join("d.yml")).expect("the routes");
     for parse_error in ["http: [", &good.replace("rule:", "rul:")] {
         let seen = proxy.read_log().len();
-        fs::write(&file, parse_error).expect("a file");
+        site.write("d.yml", parse_error);
         eventually_within("the mistake", TIMEOUT, || proxy.read_log()[seen..].contains("d.yml:"));
-        // The log precedes the state. In between, it is the new process that refuses.
+        eventually_within("a rejected generation", TIMEOUT, is_rejected);
+        proxy.signal("USR2").expect("a signal");
         eventually_within("a refusal", TIMEOUT, || {
-            let seen = proxy.read_log().len();
-            proxy.signal("USR2").expect("a signal");
-            eventually_within("a failed upgrade", TIMEOUT, || {
-                proxy.read_log()[seen..].contains("binary upgrade failed")
-            });
             proxy.read_log()[seen..].contains(
                 "binary upgrade failed; this process keeps serving: the configuration has errors",
             )
         });
         assert_eq!(site.get("/").as_deref(), Some("ok"));
         let seen = proxy.read_log().len();
-        fs::write(&file, &good).expect("a file");
+        site.write("d.yml", &good);
+        eventually_within("an accepted generation", TIMEOUT, || !is_rejected());
         eventually_within("good routes", TIMEOUT, || {
             proxy.read_log()[seen..].contains("resolved: ")
                 || proxy.read_log()[seen..].contains("all findings resolved")
