@@ -201,6 +201,14 @@ impl CoarseClock {
         }
     }
 
+    /// Lets simulated time pass, and wakes the tasks whose deadline has expired.
+    #[cfg(test)]
+    pub(crate) fn advance(&self, duration: Duration) {
+        self.now.set(self.now() + duration);
+        self.coarse_now.set(CoarseInstant::from_instant(self.now.get()));
+        while self.wake_expired() {}
+    }
+
     /// Stops the ticks until the clock is next used. Returns the earliest deadline.
     pub(crate) fn pause(&self) -> Option<Instant> {
         self.is_paused.set(true);

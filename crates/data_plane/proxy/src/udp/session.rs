@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 use super::client_socket::ClientSocket;
 use super::{DATAGRAMS_PER_TURN, UdpListener};
-use crate::coarse_clock::DeadlineTimer;
+use crate::coarse_clock::{CoarseClock, DeadlineTimer};
 use crate::connection_log::ConnectionLog;
 use crate::entry_point_settings::EntryPointProtocol;
 use crate::observe::transfer_stats::TransferStats;
@@ -304,7 +304,7 @@ async fn relay_replies(
         let ready = tokio::select! {
             ready = server.ready(Interest::READABLE | Interest::ERROR) => ready?,
             () = session.wait_refused() => return Err(io::ErrorKind::ConnectionRefused.into()),
-            () = wait_idle_timeout(listener, session, &timer, timeout) => return Ok(()),
+            () = wait_idle_timeout(&listener.worker.clock, session, &timer, timeout) => return Ok(()),
         };
         if ready.is_error() {
             let refusal = server.try_io(Interest::ERROR, || {
@@ -344,7 +344,7 @@ async fn relay_replies(
 
 /// Waits until the session has been idle for `timeout`.
 async fn wait_idle_timeout(
-    listener: &UdpListener,
+    clock: &CoarseClock,
     session: &Session,
     timer: &DeadlineTimer,
     timeout: Duration,
@@ -352,7 +352,7 @@ async fn wait_idle_timeout(
     poll_fn(|context| {
         loop {
             let deadline = session.last_active_at.get() + timeout;
-            if deadline <= listener.worker.clock.now() || timer.is_aborted() {
+            if deadline <= clock.now() || timer.is_aborted() {
                 return Poll::Ready(());
             }
             timer.set(Some(deadline));
@@ -366,7 +366,25 @@ async fn wait_idle_timeout(
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Waker};
+
     use super::*;
+
+    #[test]
+    fn session_expires_one_timeout_after_its_last_datagram() {
+        let clock = CoarseClock::new();
+        let session = Session::new(SocketAddr::from(([127, 0, 0, 1], 1)), None, 53, clock.now());
+        let timer = clock.new_timer();
+        let mut expiry = pin!(wait_idle_timeout(&clock, &session, &timer, Duration::from_secs(30)));
+        let mut has_expired_after = |seconds| {
+            clock.advance(Duration::from_secs(seconds));
+            expiry.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        };
+        assert!(!has_expired_after(29));
+        session.send(b"1", clock.now());
+        assert!(!has_expired_after(29));
+        assert!(has_expired_after(1));
+    }
 
     #[tokio::test]
     async fn datagrams_buffered_for_retry_expire_only_after_being_sent_upstream() {

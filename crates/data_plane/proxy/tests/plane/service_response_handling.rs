@@ -59,30 +59,43 @@ fn leastconn_and_p2c_count_streaming_response_as_in_flight() {
     check_under_way("p2c");
 }
 
-#[test]
-fn passive_health_check_ejects_failing_server_temporarily() {
+/// Starts a proxy with a passive health check, and a server that fails on `/bad`.
+fn passively_checked(window: Duration, max_failed_attempts: u8) -> (Answering, Rig) {
     let server = Answering::start(|request| match request.path() {
         "/bad" => "HTTP/1.1 500 Bad\r\nContent-Length: 0\r\n\r\n".to_owned(),
         path => ok(path),
     });
     let check = PassiveServerHealthCheck {
-        failure_window: Duration::from_millis(1500).into(),
-        max_failed_attempts: 2,
+        failure_window: window.into(),
+        max_failed_attempts: max_failed_attempts.into(),
         status: None,
     };
     let settings = ServersLoadBalancer { passive_health_check: Some(check), ..Default::default() };
     let rig = balanced(&[server.address], settings);
+    (server, rig)
+}
+
+#[test]
+fn passive_health_check_ejects_a_server_after_consecutive_failures() {
+    let (_server, rig) = passively_checked(Duration::from_secs(3600), 2);
+    let mut client = rig.client();
+    let statuses = ["/bad", "/good", "/bad", "/bad", "/good"].map(|path| {
+        client.send(get(path));
+        client.answer().status
+    });
+    assert_eq!(statuses, [500, 200, 500, 500, 503]);
+}
+
+#[test]
+fn ejected_server_returns_after_the_failure_window() {
+    let (_server, rig) = passively_checked(Duration::from_millis(1500), 1);
     let mut client = rig.client();
     let mut status = |path: &str| {
         client.send(get(path));
         client.answer().status
     };
     let start = Instant::now();
-    assert_eq!(
-        [status("/bad"), status("/good"), status("/bad"), status("/bad")],
-        [500, 200, 500, 500]
-    );
-    assert_eq!(status("/good"), 503);
+    assert_eq!(status("/bad"), 500);
     while status("/good") == 503 {
         assert!(start.elapsed() < LIMIT, "the server stays out");
     }

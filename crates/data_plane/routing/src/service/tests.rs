@@ -149,6 +149,24 @@ fn failed_server_is_retried_only_if_no_other_is_up() {
 }
 
 #[test]
+fn passive_health_check_ejects_a_server_for_exactly_one_window() {
+    let passive_health_check = Some(PassiveServerHealthCheck {
+        failure_window: Duration::from_secs(60).into(),
+        max_failed_attempts: 2,
+        status: None,
+    });
+    let checked = ServersLoadBalancer { passive_health_check, ..balancer(&["http://10.0.0.1"]) };
+    let service = app(&compiled(&[("app", settings(checked))], None));
+    let balancer = service.load_balancer().expect("a load balancer");
+    let start = now();
+    let at = |second| start.saturating_add(Duration::from_secs(second));
+    let failure_ejects = |second| balancer.pool.record_outcome(0, false, at(second)).is_some();
+    assert_eq!([0, 60, 100].map(failure_ejects), [false, false, true]);
+    let is_up = |second| balancer.servers[0].endpoint.health.is_up(at(second));
+    assert_eq!([100, 159, 160].map(is_up), [false, false, true]);
+}
+
+#[test]
 fn server_health_state_survives_membership_changes() {
     let passive = PassiveServerHealthCheck {
         failure_window: Duration::from_secs(60).into(),

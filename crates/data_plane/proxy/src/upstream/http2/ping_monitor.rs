@@ -50,3 +50,52 @@ impl PingMonitor {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::time::{Instant, timeout};
+
+    use super::*;
+
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+    const PING_TIMEOUT: Duration = Duration::from_secs(15);
+
+    /// Returns when the monitor gives up on an upstream that sends data until one time, and
+    /// responds to pings until another. Times are in seconds, and it watches for an hour.
+    async fn time_of_timeout(sends_until: u64, responds_until: u64) -> Option<u64> {
+        let start = Instant::now();
+        let (near, far) = tokio::io::duplex(1024);
+        let (_sender, mut client) = h2::client::handshake(near).await.expect("a client");
+        let pings = client.ping_pong().expect("the first call");
+        tokio::spawn(client);
+        let mut upstream = h2::server::handshake(far).await.expect("a server");
+        let mut monitor = PingMonitor::new(IDLE_TIMEOUT, PING_TIMEOUT, pings);
+        let watch = poll_fn(|context| {
+            if start.elapsed().as_secs() <= responds_until {
+                assert!(upstream.poll_closed(context).is_pending());
+            }
+            let last_read_at = Instant::now().min(start + Duration::from_secs(sends_until));
+            monitor.poll_timeout(last_read_at.into_std(), context)
+        });
+        timeout(Duration::from_secs(3600), watch).await.ok()?;
+        Some(start.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_upstream_times_out_after_the_idle_and_ping_timeouts() {
+        assert_eq!(time_of_timeout(0, 0).await, Some(25));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn data_postpones_the_first_ping() {
+        assert_eq!(time_of_timeout(17, 0).await, Some(17 + 25));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_pong_restarts_the_idle_timeout() {
+        assert_eq!(time_of_timeout(0, 35).await, Some(30 + 25));
+        assert_eq!(time_of_timeout(0, u64::MAX).await, None);
+    }
+}

@@ -230,12 +230,28 @@ fn ping_timeout_closes_connection_and_returns_502() {
     let mut client = rig.client_sending(get("/"));
     let mut frames = Frames::accept(&server, &[]);
     frames.request();
-    let ping = frames.next(&[PING]);
-    frames.pong(&ping);
-    // The next one goes unanswered.
     frames.next(&[PING]);
     assert_eq!(client.answer().status, 502);
     assert_eq!(frames.peer.rest().1, End::Closed);
+}
+
+#[test]
+fn connection_stays_open_while_the_upstream_responds_to_pings() {
+    let server = Server::start();
+    let read_idle_timeout = Duration::from_millis(100).into();
+    let ping_timeout = Duration::from_secs(3600).into();
+    let settings =
+        ForwardingTimeouts { read_idle_timeout, ping_timeout, ..ForwardingTimeouts::default() };
+    let rig = timeouts(&server, settings);
+    let mut client = rig.client_sending(get("/"));
+    let mut frames = Frames::accept(&server, &[]);
+    let stream = frames.request();
+    for _ in 0..2 {
+        let ping = frames.next(&[PING]);
+        frames.pong(&ping);
+    }
+    frames.answer(stream, "late");
+    assert_eq!(client.answer().text(), "late");
 }
 
 #[test]
