@@ -38,9 +38,12 @@ fuzz_target!(|input: (u8, &str)| {
     if let Ok(imported) = import(&settings, &files) {
         for written in imported.files {
             if written.path.ends_with(".yml") {
-                let read =
-                    config::parse::parse(&written.text, "new", config::parse::FileFormat::Yaml);
-                assert!(read.is_ok(), "{}", written.text);
+                let text = match written.path.starts_with("dynamic/") {
+                    true => template::render("new", &written.text).expect("a valid template"),
+                    false => written.text,
+                };
+                let read = config::parse::parse(&text, "new", config::parse::FileFormat::Yaml);
+                assert!(read.is_ok(), "{text}");
             }
         }
     }
