@@ -1,7 +1,7 @@
 //! Fuzzes the Huffman decoder. It must agree with an independent implementation.
 #![no_main]
 
-#[path = "../../crates/data_plane/codec/src/field_section/huffman.rs"]
+#[path = "../../crates/base/codec/src/field_section/huffman.rs"]
 mod huffman;
 
 use libfuzzer_sys::fuzz_target;

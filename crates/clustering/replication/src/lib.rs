@@ -17,7 +17,7 @@
 //! - Acknowledgement of writes: `write.rs`, `strict.rs`
 //! - Synchronization: `link.rs`, `sync_protocol.rs`
 //! - Persistence: `journal.rs`, `engine.rs`, `eviction.rs`
-//! - Applying the records: `crates/clustering/node/src/durable_state.rs`
+//! - Applying the records: `crates/app/node/src/durable_state.rs`
 
 mod causality;
 mod engine;

@@ -40,7 +40,7 @@
 //! - Flow control windows and their memory budget: `flow_control.rs`; stalled HTTP/3 uploads:
 //!   `http3/receive_window.rs`, `http3/spill.rs`
 //! - Shrinking caches, and returning freed memory to the system: `memory_release.rs`
-//! - Response priorities: `crates/data_plane/codec/src/priority/`, `http3/send_queue.rs`
+//! - Response priorities: `crates/base/codec/src/priority/`, `http3/send_queue.rs`
 //! - Background requests: `http/background_requests.rs`
 //! - Site checks: `http/site_check.rs`
 //! - Access log records, metrics and spans: `observe/`

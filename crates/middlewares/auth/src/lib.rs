@@ -7,7 +7,7 @@
 //!
 //! - Sessions: `session.rs`, `aead.rs`, `cookies.rs`
 //! - Session keys and revocations in a cluster: `session_secrets.rs`, `revocations.rs`,
-//!   `crates/clustering/node/src/session_revocations.rs`
+//!   `crates/app/node/src/session_revocations.rs`
 //! - Tokens: `jwt.rs`, `jwks_verifier.rs`, `claims.rs`
 //! - OpenID Connect and LDAP clients: `openid/`, `ldap/`
 //! - Request signatures: `message_signature.rs`, `hmac_signature.rs`

@@ -9,7 +9,7 @@
 //!
 //! - Recording: `crates/middlewares/middleware/src/waf/report.rs`, then `recorder.rs`, `table.rs`
 //! - The narrowest exclusion: `remedy.rs`; `git.rs` predicts the later requests of Git
-//! - Storage: `crates/clustering/node/src/waf_findings_store.rs`
+//! - Storage: `crates/app/node/src/waf_findings_store.rs`
 //! - The page with the Allow button: `crates/admin/api/dashboard/pages/waf.js`
 
 mod finding;
