@@ -60,7 +60,7 @@ fn check_rule_targets(crates: &Crates) -> Result<()> {
     let lists: [&[&str]; 3] =
         [&PURE_CRATES, CRATES_WITHOUT_FIELD_ACCESS, &CRATES_WITH_OWN_UTILITIES];
     let leaves = LEAF_CRATES.iter().flat_map(|(leaf, dependents)| dependents.iter().chain([leaf]));
-    for name in lists.into_iter().chain(LAYERS).flatten().chain(leaves) {
+    for name in lists.into_iter().flatten().chain(leaves) {
         if !crates.get(*name).is_some_and(|directory| directory.join("src").is_dir()) {
             bail!("a rule names the crate {name}, which does not exist");
         }
@@ -68,78 +68,75 @@ fn check_rule_targets(crates: &Crates) -> Result<()> {
     Ok(())
 }
 
-/// Checks that crates depend only on lower layers, and that the two planes are independent.
+/// Checks that no crate depends on a higher layer, or on a leaf that it must not know.
 fn check_crate_layers(crates: &Crates, problems: &mut Vec<String>) -> Result<()> {
     for (name, directory) in crates {
         let manifest = fs::read_to_string(directory.join("Cargo.toml"))
             .with_context(|| format!("manifest of crate {name}"))?;
-        let mut section = "";
-        for line in manifest.lines() {
-            if line.starts_with('[') {
-                section = line;
-            }
-            let dependency = line.split(['.', ' ', '=']).next().unwrap_or_default();
-            if section != "[dependencies]" || !crates.contains_key(dependency) {
-                continue;
-            }
-            let knows =
-                LEAF_CRATES.iter().find(|(leaf, _)| *leaf == dependency).map(|(_, knows)| knows);
-            if knows.is_some_and(|knows| !knows.contains(&name.as_str())) {
-                problems.push(format!(
-                    "{name}/Cargo.toml: depends on {dependency}, which is not allowed for this crate"
-                ));
-            }
-            match (layer(name), layer(dependency)) {
-                (Some(from), Some(to)) if from <= to => problems.push(format!(
-                    "{name}/Cargo.toml: depends on {dependency}, which is not in a lower layer"
-                )),
-                (None, _) => problems.push(format!("{name}: has no layer in xtask tidy")),
-                _ => {}
-            }
-        }
+        let found = check_manifest(crates, name, &manifest)?;
+        problems.extend(found.iter().map(|problem| format!("{name}/Cargo.toml: {problem}")));
     }
     Ok(())
 }
 
-/// The layer of a crate, counted from the bottom; a crate depends on lower layers only.
-fn layer(name: &str) -> Option<usize> {
-    LAYERS.iter().position(|crates| crates.contains(&name))
+fn check_manifest(crates: &Crates, name: &str, manifest: &str) -> Result<Vec<String>> {
+    let own_layer = layer(&crates[name])?;
+    let mut problems = Vec::new();
+    for dependency in dependencies(manifest) {
+        let Some(directory) = crates.get(dependency) else { continue };
+        let other_layer = layer(directory)?;
+        if other_layer > own_layer {
+            let (own, other) = (LAYERS[own_layer], LAYERS[other_layer]);
+            problems.push(format!("depends on {dependency}, but {other} is above {own}"));
+        }
+        if LEAF_CRATES.iter().any(|(leaf, users)| *leaf == dependency && !users.contains(&name)) {
+            problems.push(format!("depends on {dependency}, which is not allowed for this crate"));
+        }
+    }
+    Ok(problems)
 }
 
-const LAYERS: [&[&str]; 9] = [
-    &["header_list", "system", "util", "xtask_launcher"],
-    &["codec", "config", "go_compat", "replication", "telemetry", "testkit", "waf"],
-    &["balance", "cache", "config_edit", "exchange", "provider_api", "settings", "storage", "tls"],
-    &[
-        "api_http",
-        "clients",
-        "command_line",
-        "nginx",
-        "revisions",
-        "spool",
-        "static_files",
-        "template",
-        "waf_findings",
-    ],
-    &[
-        "alerting",
-        "auth",
-        "cluster",
-        "exporters",
-        "import",
-        "kubernetes",
-        "plugins",
-        "request_log",
-        "routing",
-    ],
-    &["availability", "control", "middleware", "providers", "proxy"],
-    &["acme", "editor", "explain", "lifecycle", "registry", "site_status"],
-    &["api", "backup", "config_check", "import_verify", "monitoring", "node"],
-    &["ferrovia", "xtask"],
+/// Returns the dependencies in a manifest, except those of its tests.
+fn dependencies(manifest: &str) -> BTreeSet<&str> {
+    let mut table = "";
+    let names = manifest.lines().map(str::trim).filter_map(move |mut line| {
+        if line.starts_with('[') {
+            (table, line) = (line, "");
+        }
+        let keys = table.split(['[', '.', ']']).chain(line.split(['.', ' ', '=']));
+        let keys = keys.filter(|key| !key.is_empty());
+        keys.skip_while(|key| !["dependencies", "build-dependencies"].contains(key)).nth(1)
+    });
+    names.collect()
+}
+
+/// Returns the position of a crate's directory in [`LAYERS`].
+fn layer(directory: &Path) -> Result<usize> {
+    let top = directory.iter().rev().take_while(|part| *part != "crates").last();
+    let position = LAYERS.iter().position(|name| top.is_some_and(|top| top == *name));
+    position.with_context(|| format!("{} is in none of {LAYERS:?}", directory.display()))
+}
+
+/// The directories in `crates`, from the bottom.
+const LAYERS: [&str; 12] = [
+    "base",
+    "configuration",
+    "infrastructure",
+    "data_plane",
+    "middlewares",
+    "clustering",
+    "control_plane",
+    "observability",
+    "admin",
+    "app",
+    "ferrovia",
+    "dev",
 ];
 
-/// Leaf crates and their only allowed dependents, which limits what a change recompiles.
-const LEAF_CRATES: [(&str, &[&str]); 7] = [
+/// Leaf crates and their only allowed dependents, which limits what a change recompiles, and keeps
+/// the two planes independent.
+const LEAF_CRATES: [(&str, &[&str]); 8] = [
+    ("proxy", &["config_check", "explain", "lifecycle", "monitoring", "node", "ferrovia"]),
     ("cluster", &["node", "monitoring", "ferrovia"]),
     ("registry", &["config_check", "ferrovia"]),
     ("kubernetes", &["providers", "config_check"]),
@@ -406,6 +403,28 @@ mod tests {
         check_rule_targets(&crates).expect("all crates exist");
         crates.remove("waf");
         assert!(check_rule_targets(&crates).is_err());
+    }
+
+    #[test]
+    fn lint_rejects_a_dependency_on_a_higher_directory_except_in_tests() {
+        let crates = find_crates(&workspace_root().join("crates")).expect("the crates");
+        let check = |name, manifest, expected: &[&str]| {
+            assert_eq!(check_manifest(&crates, name, manifest).expect("layers"), expected);
+        };
+        for manifest in [
+            "[dependencies]\nconfig.workspace = true",
+            "[dependencies.config]\nworkspace = true",
+            "[build-dependencies]\nconfig = { workspace = true }",
+            "[target.'cfg(unix)'.dependencies]\nconfig.workspace = true",
+        ] {
+            check("util", manifest, &["depends on config, but configuration is above base"]);
+            check("config_edit", manifest, &[]);
+            check("ferrovia", manifest, &[]);
+        }
+        check("util", "[dev-dependencies]\nconfig.workspace = true", &[]);
+        let problem = "depends on proxy, which is not allowed for this crate";
+        check("control", "[dependencies]\nproxy.workspace = true", &[problem]);
+        assert!(layer(Path::new("/base/crates/other/app")).is_err());
     }
 
     #[test]

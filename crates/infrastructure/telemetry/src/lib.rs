@@ -13,7 +13,7 @@
 //!   `log_file/cleanup.rs` deletes and compresses
 //! - The sample of requests behind the status of sites: `visits/`
 //! - Work in flight and shed work: `saturation.rs`; its buffers: `memory_charge.rs`
-//! - Traffic history: `traffic/archive.rs`; `crates/clustering/node/src/traffic_store.rs` stores
+//! - Traffic history: `traffic/archive.rs`; `crates/app/node/src/traffic_store.rs` stores
 //!   it, and `crates/admin/api/dashboard/traffic-charts.js` draws it
 
 pub mod access_log;
