@@ -440,12 +440,14 @@ impl ControlLoop {
         self.diagnostics.clone_from(&evaluated.diagnostics);
         self.diagnostic_logger.report(&self.config_diagnostics());
         self.update_readiness();
+        let error_only_updates = self.state.borrow().error_only_updates;
         self.state.send_replace(Arc::new(ControlPlaneState {
             runtime: Arc::clone(&evaluated.runtime),
             diagnostics: self.all_diagnostics(),
             locator: evaluated.locator.clone(),
             generation,
             published_at: Some(SystemTime::now()),
+            error_only_updates,
             uses_last_good: self.uses_last_good(),
             readiness: self.readiness.clone(),
             address_lists: self.address_lists(),

@@ -32,6 +32,8 @@ pub struct ControlPlaneState {
     pub generation: u64,
     /// When it was published.
     pub published_at: Option<SystemTime>,
+    /// How many updates have changed only the errors, and so needed no snapshot.
+    pub error_only_updates: u64,
     /// Whether a last known good version is active.
     pub uses_last_good: bool,
     /// Shared by all states of a process.
@@ -59,6 +61,14 @@ impl ControlPlaneState {
     /// Returns the snapshot that serves this state.
     pub fn snapshot(&self) -> Option<&Arc<RoutingSnapshot>> {
         Some(&self.evaluated.0.as_ref()?.compiled.snapshot)
+    }
+
+    /// Returns `true` if an error keeps a source, a referenced file or a newer version of an object
+    /// from taking effect.
+    pub fn has_rejected_input(&self) -> bool {
+        self.uses_last_good
+            || self.updates.iter().any(|update| update.source_failures().next().is_some())
+            || self.evaluated.0.as_deref().is_some_and(EvaluatedConfig::has_skipped_input)
     }
 
     /// Returns the settings that a middleware runs with: its last known good version, and for a

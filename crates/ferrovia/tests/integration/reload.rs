@@ -54,11 +54,13 @@ fn the_generation_reports_a_rejected_change_until_it_is_repaired() {
         ("r.yml", &valid.replace("Host(", "Hots("), &valid),
         ("new.yml", "http: [", "{}"),
         ("new.yml", without_service, "{}"),
+        ("new.yml", "tls: {certificates: [{certFile: none.pem, keyFile: none.pem}]}", "{}"),
+        ("new.yml", "tls: {options: {o: {clientAuth: {caFiles: [none.pem]}}}}", "{}"),
     ] {
-        site.replace_file(name, broken);
-        eventually(broken, || site.generation().1);
-        site.replace_file(name, repaired);
-        eventually("the repair", || !site.generation().1);
+        site.apply_file(name, broken);
+        assert!(site.generation().1, "{broken}");
+        site.apply_file(name, repaired);
+        assert!(!site.generation().1, "the repair of {broken}");
     }
     site.reload_with(json!({"core": {"workers": 3}}));
     assert!(site.generation().1);

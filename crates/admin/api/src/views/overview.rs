@@ -37,7 +37,7 @@ pub(crate) struct OverviewView {
 /// The configuration that is active on all workers of this node, and in its API.
 #[derive(Serialize)]
 struct GenerationView {
-    /// Rises with each configuration that this process activates.
+    /// Rises with each configuration that this process activates or rejects.
     number: u64,
     /// Whether any part of the newest configuration is not in effect because of an error.
     rejected: bool,
@@ -118,11 +118,11 @@ impl OverviewView {
             .chain([&udp.routers, &udp.services])
             .any(|counts| counts.errors > 0);
         let rejected = has_disabled_objects
-            || state.uses_last_good
-            || state.updates.iter().any(|update| update.source_failures().next().is_some())
+            || state.has_rejected_input()
             || alerts.is_some_and(AlertManager::is_reload_rejected);
+        let number = state.generation + state.error_only_updates;
         Self {
-            generation: GenerationView { number: state.generation, rejected },
+            generation: GenerationView { number, rejected },
             http,
             tcp,
             udp,

@@ -18,6 +18,7 @@ impl ControlLoop {
 
     /// Refreshes diagnostics and source locations after an update that changed no object.
     pub(super) fn refresh_locations(&mut self) {
+        let previous_errors: Vec<_> = self.errors().cloned().collect();
         if let Some(origins) = self.recompute_diagnostics() {
             let has_last_good = self.uses_last_good();
             let updates = self.updates.values().cloned().collect();
@@ -28,6 +29,15 @@ impl ControlLoop {
             });
             self.update_readiness();
         }
+        if self.errors().ne(&previous_errors) {
+            // Scripts wait for the count, and then read the diagnostics.
+            self.publish_status();
+            self.state.send_modify(|state| Arc::make_mut(state).error_only_updates += 1);
+        }
+    }
+
+    fn errors(&self) -> impl Iterator<Item = &Diagnostic> {
+        self.diagnostics.iter().filter(|diagnostic| diagnostic.is_error())
     }
 
     /// Marks received configurations as active if they needed no evaluation.

@@ -30,9 +30,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use config::Diagnostic;
 use config::protection::ProtectionModel;
 use config::static_config::StaticConfiguration;
+use config::{Diagnostic, Severity};
 use exchange::MiddlewareFactory;
 use provider_api::MergedProviderConfig;
 use routing::compile::{CompileInput, CompileOutput, MergedObjects, RuntimeStatus, compile};
@@ -248,6 +248,14 @@ pub(crate) fn evaluate_with_policy(
 }
 
 impl EvaluatedConfig {
+    /// Returns `true` if there is an error in the merge, the TLS settings or a middleware's file.
+    /// These need not disable any object.
+    pub(crate) fn has_skipped_input(&self) -> bool {
+        self.merged.diagnostics.iter().any(Diagnostic::is_error)
+            || self.compiled.diagnostics.iter().any(|it| it.severity == Severity::Error)
+            || self.compiled.watched_sources.iter().any(|(_, file)| !file.errors().is_empty())
+    }
+
     pub(crate) fn merged(&self) -> &MergedConfig {
         &self.merged
     }
