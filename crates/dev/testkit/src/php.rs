@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
+use crate::proxy_process::send_signal;
+
 /// A php-fpm process that listens on a Unix socket. It exits on drop.
 pub struct PhpFpm {
     /// The socket path.
@@ -59,10 +61,7 @@ impl PhpFpm {
 
     /// Sends a signal, named without `SIG`. `USR2` reloads the settings.
     pub fn signal(&self, name: &str) -> Result<()> {
-        let id = self.process.id().to_string();
-        let status = Command::new("kill").args([&format!("-{name}"), &id]).status()?;
-        anyhow::ensure!(status.success(), "kill exited with {status}");
-        Ok(())
+        send_signal(self.process.id(), name)
     }
 
     /// Repeats a signal until the process exits, because php-fpm drops signals during a reload.

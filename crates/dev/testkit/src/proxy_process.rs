@@ -81,10 +81,7 @@ impl ProxyProcess {
 
     /// Sends a signal, named without `SIG`.
     pub fn signal(&self, name: &str) -> Result<()> {
-        let sent =
-            Command::new("kill").arg(format!("-{name}")).arg(self.pid().to_string()).status()?;
-        ensure!(sent.success(), "failed to send signal {name}");
-        Ok(())
+        send_signal(self.pid(), name)
     }
 
     /// Waits for the process to exit.
@@ -128,10 +125,18 @@ impl Drop for ProxyProcess {
         let others = descendants(self.pid());
         let _ = self.child.kill();
         let _ = self.child.wait();
-        if !others.is_empty() {
-            let _ = Command::new("kill").arg("-KILL").args(others).stderr(Stdio::null()).status();
+        for pid in others {
+            let _ = send_signal(pid, "KILL");
         }
     }
+}
+
+/// Sends a signal, named without `SIG`.
+pub fn send_signal(pid: u32, name: &str) -> Result<()> {
+    // Every shell has this command, but a minimal system has no such program.
+    let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {pid}")]).output()?;
+    ensure!(sent.status.success(), "failed to send signal {name} to process {pid}");
+    Ok(())
 }
 
 /// Returns a command that inherits neither Traefik's options nor an HTTP proxy.
@@ -147,14 +152,11 @@ pub(crate) fn isolated_command(binary: &Path) -> Command {
 }
 
 /// Returns the PIDs of all descendants that `/proc` lists.
-fn descendants(process: u32) -> Vec<String> {
+fn descendants(process: u32) -> Vec<u32> {
     let path = format!("/proc/{process}/task/{process}/children");
     let children = fs::read_to_string(path).unwrap_or_default();
-    let with_theirs = |child: &str| {
-        let below = child.parse().map(descendants).unwrap_or_default();
-        [vec![child.to_owned()], below].concat()
-    };
-    children.split_whitespace().flat_map(with_theirs).collect()
+    let children = children.split_whitespace().filter_map(|child| child.parse().ok());
+    children.flat_map(|child| [child].into_iter().chain(descendants(child))).collect()
 }
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);

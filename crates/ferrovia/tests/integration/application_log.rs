@@ -5,11 +5,11 @@ use std::io::{Read, Write, pipe};
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
-use std::process::Command;
 use std::thread;
 
 use serde_json::json;
 use testkit::ports::ReservedPort;
+use testkit::proxy_process::send_signal;
 use testkit::running_proxy::get;
 use testkit::temp_dir::TempDir;
 use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
@@ -109,8 +109,7 @@ fn full_stdout_pipe_blocks_neither_requests_nor_shutdown() {
     let mut child = command.stdout(writer).spawn().expect("it runs");
     drop(command);
     eventually("requests are answered", || get(address, "a", "/").0 == "404");
-    let number = child.id().to_string();
-    assert!(Command::new("kill").args(["-TERM", &number]).status().expect("it runs").success());
+    send_signal(child.id(), "TERM").expect("a signal");
     let mut ended = None;
     eventually("it ends", || {
         ended = child.try_wait().expect("a child");

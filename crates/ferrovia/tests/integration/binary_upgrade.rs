@@ -21,7 +21,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use testkit::client::RawClientConnection;
 use testkit::ports::ReservedPort;
 use testkit::proxy_builder::ProxyBuilder;
-use testkit::proxy_process::ProxyProcess;
+use testkit::proxy_process::{ProxyProcess, send_signal};
 use testkit::running_proxy::generation;
 use testkit::temp_dir::TempDir;
 use testkit::wait::{eventually_within, wait_for};
@@ -465,8 +465,7 @@ fn serving(first: u32) -> u32 {
 }
 
 fn kill(process: u32) {
-    let status = Command::new("kill").args(["-KILL", &process.to_string()]).status();
-    assert!(status.expect("the command runs").success());
+    send_signal(process, "KILL").expect("a signal");
 }
 
 #[test]
@@ -511,9 +510,8 @@ fn proxy_running_as_pid_1_recovers_from_a_crash() {
     assert_ne!(next, serves);
     // Whoever stops the container means the one that serves.
     let first = fs::read_to_string(format!("/proc/{0}/task/{0}/children", proxy.pid()));
-    let first = first.expect("process 1").trim().to_owned();
-    let status = Command::new("kill").args(["-TERM", &first]).status();
-    assert!(status.expect("the command runs").success());
+    let first = first.expect("process 1").trim().parse().expect("a pid");
+    send_signal(first, "TERM").expect("a signal");
     assert!(proxy.wait(TIMEOUT).expect("it ends").success(), "{}", proxy.read_log());
     assert!(proxy.read_log().contains("shutdown complete"), "{}", proxy.read_log());
 }

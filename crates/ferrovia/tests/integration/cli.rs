@@ -10,6 +10,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
+use testkit::proxy_process::send_signal;
 use testkit::temp_dir::TempDir;
 
 use crate::binary::ferrovia_command;
@@ -69,9 +70,7 @@ impl Running {
     }
 
     fn signal(&self, name: &str) {
-        let id = self.child.id().to_string();
-        let status = Command::new("kill").args([name, &id]).status().expect("kill is there");
-        assert!(status.success());
+        send_signal(self.child.id(), name).expect("a signal");
     }
 
     #[track_caller]
@@ -184,7 +183,7 @@ fn healthcheck_output_matches_traefik() {
     let flag = format!("--entryPoints.traefik.address={address}");
     let fine = format!("OK: http://{address}/ping\n");
     check(&folder.0, &["healthcheck", "--ping", &flag], 0, &fine, "");
-    running.signal("-TERM");
+    running.signal("TERM");
     running.ends_with(0);
     let gone = format!(
         "Error calling healthcheck: Head \"http://{address}/ping\": dial tcp {address}: connect: \
@@ -207,12 +206,12 @@ fn healthcheck_distinguishes_serving_from_ready() {
     let ready = ["healthcheck", "--condition=ready", "--ping", &flag];
     let serving = ["healthcheck", "--ping", &flag, "--condition", "serving"];
     check(&folder.0, &ready, 0, &format!("OK: http://{address}/ping?condition=ready\n"), "");
-    running.signal("-TERM");
+    running.signal("TERM");
     running.wait_for("accepting new requests for another 60s");
     check(&folder.0, &["healthcheck", "--ping", &flag], 0, "OK: ", "");
     check(&folder.0, &ready, 1, "Bad healthcheck status: 503 Service Unavailable\n", "");
     check(&folder.0, &serving, 0, "OK: ", "");
-    running.signal("-INT");
+    running.signal("INT");
     running.ends_with(0);
     check(&folder.0, &serving, 1, "connection refused\n", "");
     let invalid = "--condition: invalid value \"alive\"; use ready or serving";
@@ -231,12 +230,12 @@ fn ping_returns_the_terminating_status_during_shutdown() {
     let mut running = Running::start(&folder.0, &args);
     let address = running.address("traefik");
     assert_eq!(get(&address, "/ping"), ("HTTP/1.1 200 OK".to_owned(), "OK".to_owned()));
-    running.signal("-TERM");
+    running.signal("TERM");
     running.wait_for("accepting new requests for another 60s");
     let expected = ("HTTP/1.1 504 Gateway Timeout".to_owned(), "Gateway Timeout".to_owned());
     assert_eq!(get(&address, "/ping"), expected);
     // Another signal ends it at once.
-    running.signal("-INT");
+    running.signal("INT");
     running.ends_with(0);
 }
 
@@ -252,24 +251,24 @@ fn sighup_reloads_the_static_configuration() {
     running.wait_for("serving ");
 
     folder.write("ferrovia.yml", &with_api);
-    running.signal("-HUP");
+    running.signal("HUP");
     let api = running.address("traefik");
     running.wait_for("configuration reloaded");
     assert_eq!(get(&api, "/api/entrypoints/one").0, "HTTP/1.1 200 OK");
     assert_eq!(get(&first, "/").0, "HTTP/1.1 404 Not Found");
 
     folder.write("ferrovia.yml", "entryPoints: {one: {adress: x}}\n");
-    running.signal("-HUP");
+    running.signal("HUP");
     running.wait_for("unknown key \"adress\" (did you mean \"address\"?)");
     running.wait_for("invalid static configuration; keeping the active one");
     assert_eq!(get(&api, "/api/entrypoints/one").0, "HTTP/1.1 200 OK");
 
     folder.write("ferrovia.yml", one);
-    running.signal("-HUP");
+    running.signal("HUP");
     running.wait_for("entry point \"traefik\" closed");
     running.wait_for("configuration reloaded");
     assert_eq!(get(&first, "/").0, "HTTP/1.1 404 Not Found");
-    running.signal("-INT");
+    running.signal("INT");
     running.ends_with(0);
 }
 
@@ -285,9 +284,9 @@ fn proxy_command_forwards_requests_without_a_config_file() {
     let (status, version) = get(&from, "/version");
     assert_eq!(status, "HTTP/1.1 200 OK");
     assert!(version.contains("\"Version\""), "{version}");
-    proxy.signal("-TERM");
+    proxy.signal("TERM");
     proxy.ends_with(0);
-    upstream.signal("-TERM");
+    upstream.signal("TERM");
     upstream.ends_with(0);
 }
 
@@ -314,7 +313,7 @@ fn quickstart_writes_a_routes_file_and_load_balances_two_demo_servers() {
     fs::write(&file, routes.replace("rule:", "rul:")).expect("writable");
     running.wait_for("unknown key \"rul\" (did you mean \"rule\"?");
     assert_eq!(get(&address, "/x").0, "HTTP/1.1 200 OK");
-    running.signal("-INT");
+    running.signal("INT");
     running.ends_with(0);
 }
 

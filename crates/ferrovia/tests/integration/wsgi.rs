@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use testkit::client::{CompleteResponse, RawClientConnection};
+use testkit::proxy_process::send_signal;
 use testkit::running_proxy::{RunningProxy, get};
 use testkit::temp_dir;
 use testkit::wait::eventually;
@@ -54,9 +55,7 @@ impl Application {
 
     fn stop_server(&mut self) {
         // The master would leave its children behind if it were killed.
-        let id = self.server.id().to_string();
-        let told = Command::new("kill").args(["-INT", &id]).status().expect("a signal");
-        assert!(told.success());
+        send_signal(self.server.id(), "INT").expect("a signal");
         self.server.wait().expect("uWSGI ends");
     }
 }
