@@ -2,13 +2,12 @@
 //!
 //! Port 0 would hide the number, and closing a socket to hand over its port races with other
 //! processes. So ports come from a range below the kernel's ephemeral ports, which outgoing
-//! connections never use. Each [`ReservedPort`] holds a lock file, which excludes tests in other
-//! threads and processes.
+//! connections never use. Each [`ReservedPort`] binds the next UDP port as its lock, which excludes
+//! tests in other threads and processes, also those of other users.
 
-use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::mem::ManuallyDrop;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -16,7 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 #[derive(Debug)]
 pub struct ReservedPort {
     port: u16,
-    _lock_file: File,
+    _lock: UdpSocket,
 }
 
 impl ReservedPort {
@@ -24,21 +23,16 @@ impl ReservedPort {
     pub fn reserve() -> io::Result<Self> {
         static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
 
-        let directory = std::env::temp_dir().join("ferrovia-test-ports");
-        fs::create_dir_all(&directory)?;
         let start = process::id().wrapping_mul(61);
         for _ in 0..PORT_COUNT {
             let offset =
                 start.wrapping_add(NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % PORT_COUNT;
-            // Even ports only: `ferrovia quickstart` also uses the next one.
+            // Even ports only: `ferrovia quickstart` also uses the next TCP port.
             let port = PORT_FIRST + 2 * u16::try_from(offset).expect("the range fits a port");
-            let claim = OpenOptions::new()
-                .create(true)
-                .truncate(false)
-                .write(true)
-                .open(directory.join(port.to_string()))?;
-            if claim.try_lock().is_ok() && TcpListener::bind(("127.0.0.1", port)).is_ok() {
-                return Ok(Self { port, _lock_file: claim });
+            if let Ok(lock) = UdpSocket::bind(("127.0.0.1", port + 1))
+                && TcpListener::bind(("127.0.0.1", port)).is_ok()
+            {
+                return Ok(Self { port, _lock: lock });
             }
         }
         Err(io::Error::new(io::ErrorKind::AddrInUse, "no free port for a test"))
