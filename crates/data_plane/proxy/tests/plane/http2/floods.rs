@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use proxy::AbuseCounts;
 
+use crate::support::own_process::has_passed_in_own_process;
 use crate::support::raw_http2_client::{
     CANCEL, CONTINUATION, DATA, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, Frames, HEADERS, PING,
     PRIORITY, encode_frame, encode_get_block, encode_get_request, encode_post_headers,
@@ -79,6 +80,9 @@ fn streams() -> impl Iterator<Item = u32> {
 
 #[test]
 fn batched_rapid_reset_closes_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, errors) = check(|attacker| {
         for stream in streams().take(20_000) {
             let mut pair = encode_get_request(stream, "/attack");
@@ -115,6 +119,9 @@ fn paced_rapid_reset_closes_connection() {
 
 #[test]
 fn made_you_reset_by_zero_window_update_closes_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     // CVE-2025-8671: the client makes the server reset streams that it has begun to serve.
     let (counts, errors) = check(|attacker| {
         for stream in streams().take(20_000) {
@@ -131,6 +138,9 @@ fn made_you_reset_by_zero_window_update_closes_connection() {
 
 #[test]
 fn made_you_reset_by_window_overflow_closes_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, _) = check(|attacker| {
         for stream in streams().take(20_000) {
             let mut pair = encode_get_request(stream, "/attack");
@@ -145,6 +155,9 @@ fn made_you_reset_by_window_overflow_closes_connection() {
 
 #[test]
 fn malformed_request_flood_closes_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, _) = check(|attacker| {
         for stream in streams().take(20_000) {
             let head = encode_get_block("/attack", &[(b"x", b" padded")]);
@@ -160,6 +173,9 @@ fn malformed_request_flood_closes_connection() {
 
 #[test]
 fn empty_continuation_flood_closes_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, _) = check(|attacker| {
         attacker.send(encode_frame(HEADERS, END_STREAM, 1, &encode_get_block("/attack", &[])));
         repeat(attacker, &encode_frame(CONTINUATION, 0, 1, b""), 200_000);
@@ -169,6 +185,9 @@ fn empty_continuation_flood_closes_connection() {
 
 #[test]
 fn large_continuation_flood_closes_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, _) = check(|attacker| {
         attacker.send(encode_frame(HEADERS, END_STREAM, 1, &encode_get_block("/attack", &[])));
         let piece =
@@ -180,6 +199,9 @@ fn large_continuation_flood_closes_connection() {
 
 /// Frames that carry nothing.
 fn check_frames(frame: &[u8]) {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, errors) = check(|attacker| {
         // Many at once, so that the attack is not slowed down by sending.
         repeat(attacker, &frame.repeat(1_000), 500);
@@ -220,6 +242,9 @@ fn unknown_frame_flood_closes_connection() {
 
 #[test]
 fn empty_data_flood_closes_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, errors) = check(|attacker| {
         attacker.send(encode_post_headers(1, "/attack", &[]));
         repeat(attacker, &encode_frame(DATA, 0, 1, b"").repeat(1_000), 500);
@@ -230,6 +255,9 @@ fn empty_data_flood_closes_connection() {
 
 #[test]
 fn unread_ping_acks_use_bounded_memory() {
+    if has_passed_in_own_process() {
+        return;
+    }
     // The attacker reads no answer: what waits to be written must not grow.
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
@@ -258,6 +286,9 @@ fn bomb(references: usize) -> Vec<u8> {
 
 #[test]
 fn hpack_bomb_streams_are_refused() {
+    if has_passed_in_own_process() {
+        return;
+    }
     // Just within what a head may be: each unpacks to almost 1 MiB.
     let (counts, _) = check(|attacker| {
         for stream in streams().take(2_000) {
@@ -272,6 +303,9 @@ fn hpack_bomb_streams_are_refused() {
 
 #[test]
 fn hpack_bombs_of_small_headers_close_connection() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, _) = check(|attacker| {
         for stream in streams().take(2_000) {
             let mut head = encode_get_block("/attack", &[]);
@@ -288,6 +322,9 @@ fn hpack_bombs_of_small_headers_close_connection() {
 
 #[test]
 fn huge_hpack_bomb_is_a_protocol_error() {
+    if has_passed_in_own_process() {
+        return;
+    }
     let (counts, _) = check(|attacker| {
         let bytes = encode_frame(HEADERS, END_STREAM | END_HEADERS, 1, &bomb(10_000));
         attacker.peer.try_send(bytes);
@@ -297,6 +334,9 @@ fn huge_hpack_bomb_is_a_protocol_error() {
 
 #[test]
 fn stalled_readers_use_bounded_memory() {
+    if has_passed_in_own_process() {
+        return;
+    }
     // Every stream asks for a large response and takes nothing of it, by its own window or by not
     // reading at all.
     const LENGTH: usize = 256 << 10;

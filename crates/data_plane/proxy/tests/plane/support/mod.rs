@@ -3,6 +3,7 @@
 mod blocking_connection;
 mod harness;
 mod message;
+pub(crate) mod own_process;
 pub(crate) mod raw_http2_client;
 pub(crate) mod raw_http2_server;
 pub(crate) mod real_redis;
