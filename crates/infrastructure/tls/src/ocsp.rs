@@ -2,9 +2,10 @@
 
 use aws_lc_rs::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rustls::pki_types::CertificateDer;
+use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
-use yasna::{ASN1Error, ASN1Result, BERReader, DERWriterSeq, Tag};
+use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader, DERWriterSeq, Tag};
 
 use crate::Certificate;
 use crate::algorithms::PROVIDER;
@@ -98,6 +99,7 @@ impl Certificate {
     /// Returns why the response is invalid.
     pub fn verify_ocsp_response(&self, response: &[u8]) -> Result<OcspResponse, OcspError> {
         let basic = yasna::parse_der(response, decode_basic_response)??;
+        check_lengths(&basic)?;
         let signed = yasna::parse_der(&basic, SignedData::decode)?;
         let issuer = self.chain().get(1).ok_or(OcspError::MissingIssuer)?;
         let signer_expiry = match signed.is_signed_by(issuer) {
@@ -122,6 +124,23 @@ fn status_text(status: i64) -> &'static str {
         3 => "returned tryLater",
         _ => "rejected the request",
     }
+}
+
+/// Checks that each element fits into its parent. `yasna` overflows when it skips an element of a
+/// huge length, and then panics or reads the same bytes forever.
+fn check_lengths(der: &[u8]) -> ASN1Result<()> {
+    let mut unchecked = vec![der];
+    while let Some(mut rest) = unchecked.pop() {
+        while !rest.is_empty() {
+            let (next, element) =
+                Any::from_der(rest).map_err(|_| ASN1Error::new(ASN1ErrorKind::Invalid))?;
+            if element.header.is_constructed() {
+                unchecked.push(element.data);
+            }
+            rest = next;
+        }
+    }
+    Ok(())
 }
 
 fn encode_der_sequence(content: impl FnOnce(&mut DERWriterSeq<'_>)) -> Vec<u8> {
@@ -426,6 +445,23 @@ mod tests {
                 Ok(())
             })
             .unwrap();
+    }
+
+    #[test]
+    fn element_length_that_overflows_is_an_error() {
+        let certificate = example(&TempDir::new("tls"));
+        let element = |tag: u8, content: &[u8]| [&[tag, content.len() as u8], content].concat();
+        // Skipping this element wraps around to its own start.
+        let huge = [&[0x30, 0x88][..], &(-10_i64).to_be_bytes()].concat();
+        let certificates = element(0xa0, &element(0x30, &huge));
+        let after_signature = [&[0x30, 0, 0x30, 0, 3, 1, 0][..], &certificates].concat();
+        for fields in [huge, after_signature] {
+            let body = [SHA1_OID, &element(4, &element(0x30, &fields))].concat();
+            let success = [&[0x0a, 1, 0][..], &element(0xa0, &element(0x30, &body))].concat();
+            let response = element(0x30, &success);
+            assert!(matches!(yasna::parse_der(&response, decode_basic_response), Ok(Ok(_))));
+            assert!(certificate.verify_ocsp_response(&response).is_err());
+        }
     }
 
     #[test]
