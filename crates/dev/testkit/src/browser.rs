@@ -196,18 +196,22 @@ impl Browser {
         self.wait_for(&format!("document.body.innerText.includes({})", json!(text)));
     }
 
-    /// Waits for a page that contains a string, across any redirects. Works with scripts disabled.
+    /// Waits for a page that contains a string when it has loaded, across any redirects. Works with
+    /// scripts disabled.
     #[track_caller]
     pub fn wait_for_page(&mut self, text: &str) {
         let params = json!({"expression": "document.body?.innerText", "returnByValue": true});
-        let (deadline, mut page_text) = (Instant::now() + TIMEOUT, Value::Null);
-        while !page_text.as_str().is_some_and(|page_text| page_text.contains(text)) {
-            assert!(Instant::now() < deadline, "timed out waiting for {text}\n{page_text}");
-            thread::sleep(Duration::from_millis(10));
-            // Evaluation fails during navigation.
-            if let Ok(mut response) = self.try_call("Runtime.evaluate", params.clone()) {
-                page_text = response["result"]["value"].take();
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            // Evaluation fails during navigation, and polling through one can crash Chromium.
+            let response = self.try_call("Runtime.evaluate", params.clone()).unwrap_or_default();
+            let page_text = response["result"]["value"].as_str().unwrap_or_default();
+            if page_text.contains(text) {
+                return;
             }
+            eprintln!("waiting for {text:?}; the page has {page_text:?}");
+            assert!(Instant::now() < deadline, "timed out waiting for {text}");
+            self.wait_for_event("Page.loadEventFired");
         }
     }
 

@@ -237,7 +237,7 @@ fn owner_adds_a_user_who_can_create_sites_only_for_allowed_hosts() {
     desk.press("Add user");
     desk.browser.wait_for_text("User kim saved.");
     desk.press("Log out");
-    desk.browser.wait_for_page("Recent events");
+    desk.browser.wait_for("document.body?.innerText.includes('Recent events')");
     desk.open("editor");
     desk.log_in_as("kim", "correct battery");
 
