@@ -30,7 +30,11 @@ pub const CASES: [IdleCase; 17] = [
     ("server with a hostname", &[], "serversTransport: t"),
     ("TCP and UDP entry points", &["--entryPoints.u.address=127.0.0.1:0/udp"], ""),
     ("HTTP provider polled every 5 s", &["--providers.http.endpoint=http://127.0.0.1:UP/"], ""),
-    ("Prometheus metrics", &["--metrics.prometheus=true"], ""),
+    (
+        "Prometheus metrics",
+        &["--metrics.prometheus=true", "--entryPoints.traefik.address=127.0.0.1:0"],
+        "",
+    ),
     ("OTLP metrics", &["--metrics.otlp.http.endpoint=http://127.0.0.1:UP/v1/metrics"], ""),
     ("OTLP traces", &["--tracing.otlp.http.endpoint=http://127.0.0.1:UP/v1/traces"], ""),
     ("access log", &["--accessLog.filePath=access.log"], ""),
