@@ -63,6 +63,10 @@ impl ContainerHistory {
             ContainerEvent::StopRequested => {
                 *self = Self { stop_requested_at: Some(now), ..Self::new(now) }
             }
+            // The runtime watches the memory and the process separately, so either event may be first.
+            ContainerEvent::OutOfMemory if self.exited_at.is_some() && self.crash.is_some() => {
+                self.crash = Some(OUT_OF_MEMORY.to_owned());
+            }
             ContainerEvent::OutOfMemory => self.out_of_memory_at = Some(now),
             ContainerEvent::Exited(_) if is_recent(self.stop_requested_at, now) => {}
             ContainerEvent::Exited(code) => {
@@ -74,9 +78,7 @@ impl ContainerHistory {
                 self.short_run_count = if code == 0 { 0 } else { earlier_count.saturating_add(1) };
                 self.crash = match code {
                     0 => None,
-                    _ if is_recent(self.out_of_memory_at, now) => {
-                        Some("was killed for lack of memory".to_owned())
-                    }
+                    _ if is_recent(self.out_of_memory_at, now) => Some(OUT_OF_MEMORY.to_owned()),
                     _ => Some(format!("exited with code {code}")),
                 };
             }
@@ -132,6 +134,7 @@ fn is_recent(event: Option<Instant>, now: Instant) -> bool {
     event.is_some_and(|time| now - time < EVENT_TTL)
 }
 
+const OUT_OF_MEMORY: &str = "was killed for lack of memory";
 /// A container that outlives a signal or a lack of memory by this long has survived it.
 const EVENT_TTL: Duration = Duration::from_secs(60);
 const SHORT_RUN_MAX: Duration = Duration::from_secs(60);
@@ -166,6 +169,13 @@ mod tests {
         check(&[OutOfMemory, Exited(137)], 99, Inactive, "was killed for lack of memory");
         check(&[Exited(1), Started], 0, Starting, "exited with code 1");
         check(&[Exited(1), Started], 0, Serving, "");
+    }
+
+    #[test]
+    fn lack_of_memory_that_is_reported_after_the_exit_explains_only_a_crash() {
+        check(&[Exited(137), OutOfMemory], 99, Inactive, "was killed for lack of memory");
+        check(&[Exited(0), OutOfMemory], 99, Inactive, "");
+        check(&[StopRequested, Exited(137), OutOfMemory], 99, Inactive, "");
     }
 
     #[test]

@@ -33,7 +33,10 @@ fn each_failure_gives_one_alert_and_one_recovery() {
     };
     docker.run(&["run", "--name=old", "--detach", "web", "sh", "-c", "exit 1"]);
     run("crash", &[], "exit 3");
-    run("memory", &["--memory=16m", "--memory-swap=16m"], "{ a=a; while :; do a=$a$a; done; }");
+    // containerd sometimes loses the `oom` event of a container that ends at once.
+    let exhaust_memory = "{ (a=a; while :; do a=$a$a; done); code=$?; \
+                          until [ -e /flags/reported ]; do busybox sleep 0.1; done; exit $code; }";
+    run("memory", &["--memory=16m", "--memory-swap=16m"], exhaust_memory);
     run("loop", &["--restart=always"], "exit 1");
     run("sick", &["--health-cmd=[ ! -e /flags/fail ]", "--health-interval=1s"], ":");
     run("job", &[], "exit 0");
@@ -69,6 +72,10 @@ fn each_failure_gives_one_alert_and_one_recovery() {
     docker.run(&["rm", "--force", "updated", "removed"]);
     run("updated", &[], ":");
     fs::write(flags.join("fail"), "").expect("a file");
+    eventually_within("Docker reports the lack of memory", LIMIT, || {
+        !docker.read(&["events", "--since=1h", "--until=0s", "--filter=event=oom"]).is_empty()
+    });
+    fs::write(flags.join("reported"), "").expect("a file");
     let causes = [
         "`crash` exited with code 3",
         "`memory` was killed for lack of memory",
