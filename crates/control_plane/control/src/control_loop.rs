@@ -458,7 +458,7 @@ impl ControlLoop {
             borrowed_configs: Arc::clone(&self.borrowed_configs),
             requested_entry_points: Arc::new(requested),
             evaluated: ExportableEvaluation(Some(evaluated)),
-            health_imported: Arc::clone(&self.health_checks.health_imported),
+            health_import: Arc::clone(&self.health_checks.health_import),
         }));
         tracing::debug!(generation, "configuration published");
         self.schedule_lint();

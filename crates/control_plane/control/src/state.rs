@@ -12,10 +12,9 @@ use exchange::HandoverState;
 use provider_api::{EntryPointsByName, MergedProviderConfig, ProviderStatusReport};
 use routing::RoutingSnapshot;
 use routing::compile::{MergedObjects, RuntimeStatus};
-use tokio::sync::Notify;
 
 use crate::evaluate::EvaluatedConfig;
-use crate::{AddressListRefresher, ExportedProviderConfig, ObjectLocator, Readiness};
+use crate::{AddressListRefresher, ExportedProviderConfig, HealthImport, ObjectLocator, Readiness};
 
 /// The active configuration, with object statuses and diagnostics. Replaced as a whole on every
 /// change.
@@ -53,8 +52,8 @@ pub struct ControlPlaneState {
     pub requested_entry_points: Arc<EntryPointsByName>,
     /// The evaluation to export to data nodes; see [`ControlPlaneState::export`].
     pub evaluated: ExportableEvaluation,
-    /// After `notify_waiters`, active health checks continue from the servers' imported state.
-    pub health_imported: Arc<Notify>,
+    /// Shared by all states of a process.
+    pub health_import: Arc<HealthImport>,
 }
 
 impl ControlPlaneState {

@@ -50,8 +50,7 @@ pub fn import(
     let (pools, now) =
         (pools::collect(&state.runtime), CoarseInstant::from_instant(Instant::now()));
     if let Some(section) = handover.section(HEALTH_SECTION) {
-        health::import(&section, &pools, now);
-        state.health_imported.notify_waiters();
+        state.health_import.run(|| health::import(&section, &pools, now));
     }
     if let Some(section) = handover.section(STICK_TABLES_SECTION) {
         stick_tables::import(&section, &pools, now);

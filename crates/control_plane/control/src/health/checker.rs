@@ -5,19 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use balance::{AdminState, CoarseInstant, RiseFallCounter};
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::limiter::ProbeLimiter;
 use super::schedule::ProbeSchedule;
 use super::target::ProbeTarget;
-use super::{has_connections_to_close, now};
+use super::{HealthImport, has_connections_to_close, now};
 
 pub(super) struct Checker {
     pub(super) service: Arc<str>,
     pub(super) target: ProbeTarget,
     pub(super) limiter: ProbeLimiter,
-    pub(super) health_imported: Arc<Notify>,
+    pub(super) health_import: Arc<HealthImport>,
     /// Set when the check runs only for the sake of the remaining connections.
     pub(super) is_retired: Arc<AtomicBool>,
 }
@@ -27,7 +26,7 @@ impl Checker {
     pub(super) async fn run(self, mut schedule: ProbeSchedule) {
         let endpoint = self.target.endpoint();
         let health = &endpoint.health;
-        let mut imported = pin!(self.health_imported.notified());
+        let mut imported = pin!(self.health_import.finished.notified());
         let mut is_hanging = false;
         while !self.is_retired.load(Ordering::Relaxed) || has_connections_to_close(endpoint) {
             if endpoint.overrides.admin_state() != AdminState::Maint {
@@ -45,7 +44,7 @@ impl Checker {
                     break;
                 }
                 // Continue the schedule of the previous process.
-                imported.set(self.health_imported.notified());
+                imported.set(self.health_import.finished.notified());
                 let age = health.last_check_age(now()).unwrap_or_default();
                 schedule.last_slot = Instant::now().checked_sub(age).unwrap_or(schedule.last_slot);
                 if !health.is_unverified() {
@@ -81,6 +80,7 @@ impl Checker {
 
     /// Marks the server up or down once the `rise` or `fall` threshold is reached.
     fn update_health(&self, result: Result<(), String>) {
+        let _guard = self.health_import.lock();
         let endpoint = self.target.endpoint();
         let (health, last_failures) = (&endpoint.health, &endpoint.last_failures);
         let (service, server) = (&*self.service, &*self.target.name());

@@ -12,6 +12,7 @@ mod connector;
 mod fastcgi_uwsgi;
 mod grpc;
 mod http_probe;
+mod import;
 mod limiter;
 mod on_demand;
 mod schedule;
@@ -27,10 +28,10 @@ use std::time::Instant;
 
 use balance::CoarseInstant;
 use routing::{Endpoint, Service, layer4};
-use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use self::checker::Checker;
+pub use self::import::HealthImport;
 use self::limiter::ProbeLimiter;
 pub use self::on_demand::ConnectProbe;
 use self::schedule::ProbeSchedule;
@@ -40,8 +41,7 @@ use self::target::ProbeTarget;
 pub(crate) struct HealthCheckTasks {
     running: HashMap<Key, CheckTask>,
     limiter: ProbeLimiter,
-    /// Notified after the servers' health was imported from another process.
-    pub(crate) health_imported: Arc<Notify>,
+    pub(crate) health_import: Arc<HealthImport>,
 }
 
 /// The service name and endpoint ID. A service may list the same server twice.
@@ -73,7 +73,7 @@ impl Default for HealthCheckTasks {
         Self {
             running: HashMap::new(),
             limiter: ProbeLimiter::new(system::open_file_limit()),
-            health_imported: Arc::default(),
+            health_import: Arc::default(),
         }
     }
 }
@@ -157,7 +157,7 @@ impl HealthCheckTasks {
             service: Arc::clone(service),
             target: target.clone(),
             limiter,
-            health_imported: Arc::clone(&self.health_imported),
+            health_import: Arc::clone(&self.health_import),
             is_retired: Arc::clone(&is_retired),
         };
         CheckTask { target, task: tokio::spawn(checker.run(schedule)).abort_handle(), is_retired }
