@@ -8,6 +8,8 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result};
 
+static NEXT_ID: AtomicUsize = AtomicUsize::new(0);
+
 /// A unique, empty temporary directory. It is removed on drop.
 #[derive(Debug)]
 pub struct TempDir(pub PathBuf);
@@ -36,14 +38,24 @@ impl TempDir {
 
     /// Creates a directory in `parent`, creating `parent` if needed.
     pub fn create_in(parent: &Path, name: &str) -> Result<Self> {
-        static NEXT_ID: AtomicUsize = AtomicUsize::new(0);
-
         let number = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         // PIDs repeat, in namespaces even at the same time, and the default data directory keeps
         // configurations by their path.
         let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() & 0xff_ffff;
         let name = format!("ferrovia-{name}-{}-{number}-{time:x}", std::process::id());
-        let path = parent.join(name);
+        Self::create_at(parent.join(name))
+    }
+
+    /// Creates a directory for the `TMPDIR` of another test. Its name is short, because the path of
+    /// a Unix socket has at most 104 bytes.
+    pub fn create_short() -> Result<Self> {
+        let number = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        Self::create_at(
+            std::env::temp_dir().join(format!("fv-{:x}-{number:x}", std::process::id())),
+        )
+    }
+
+    fn create_at(path: PathBuf) -> Result<Self> {
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).with_context(|| path.display().to_string())?;
         Ok(Self(path))
