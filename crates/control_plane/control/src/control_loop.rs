@@ -108,13 +108,7 @@ async fn run(
             () = wait_for_change(&mut running.external_diagnostics) => running.publish_status(),
             _ = running.certificate_files.changed() => running.is_outdated = true,
             () = names.changed.notified() => running.is_outdated = true,
-            () = live.changed.notified() => {
-                // A file that is back ends its grace period.
-                let has_grace = running.evaluated.as_ref().is_some_and(|it| it.expires_at().is_some());
-                running.is_outdated |= has_grace || live.has_outdated_sources();
-                running.recompute_diagnostics();
-                running.publish_status();
-            }
+            () = live.changed.notified() => running.process_middleware_changes(),
             () = address_lists.changed.notified() => running.publish_status(),
             () = running.lint_task.changed() => running.publish_status(),
             () = sleep_until(due) => {}
@@ -440,14 +434,14 @@ impl ControlLoop {
         self.diagnostics.clone_from(&evaluated.diagnostics);
         self.diagnostic_logger.report(&self.config_diagnostics());
         self.update_readiness();
-        let error_only_updates = self.state.borrow().error_only_updates;
+        let updates_without_snapshot = self.state.borrow().updates_without_snapshot;
         self.state.send_replace(Arc::new(ControlPlaneState {
             runtime: Arc::clone(&evaluated.runtime),
             diagnostics: self.all_diagnostics(),
             locator: evaluated.locator.clone(),
             generation,
             published_at: Some(SystemTime::now()),
-            error_only_updates,
+            updates_without_snapshot,
             uses_last_good: self.uses_last_good(),
             readiness: self.readiness.clone(),
             address_lists: self.address_lists(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use exchange::{ReloadableSource, WatchedPath};
@@ -16,6 +17,7 @@ pub(crate) struct FileReloader {
     sources: watch::Sender<Vec<Arc<ReloadableSource>>>,
     /// Notified when the content of a source changes.
     pub(crate) changed: Notify,
+    has_reloaded: AtomicBool,
 }
 
 impl FileReloader {
@@ -35,6 +37,11 @@ impl FileReloader {
     /// Returns `true` if a middleware runs on content that has since changed.
     pub(crate) fn has_outdated_sources(&self) -> bool {
         self.sources.borrow().iter().any(|source| source.is_outdated() || source.is_stale())
+    }
+
+    /// Returns `true` if the content of a source has changed since the last call.
+    pub(crate) fn take_reloaded(&self) -> bool {
+        self.has_reloaded.swap(false, Ordering::Acquire)
     }
 
     /// Reloads changed files forever.
@@ -71,6 +78,7 @@ impl FileReloader {
             let followed = sources.clone();
             let reading = tokio::task::spawn_blocking(move || reload_sources(&followed, &changed));
             if reading.await.unwrap_or(true) {
+                self.has_reloaded.store(true, Ordering::Release);
                 self.changed.notify_one();
             }
             // A directory may contain new files, which have already been read.

@@ -31,8 +31,8 @@ pub struct ControlPlaneState {
     pub generation: u64,
     /// When it was published.
     pub published_at: Option<SystemTime>,
-    /// How many updates have changed only the errors, and so needed no snapshot.
-    pub error_only_updates: u64,
+    /// How many updates have changed only the errors, or a file that a middleware watches.
+    pub updates_without_snapshot: u64,
     /// Whether a last known good version is active.
     pub uses_last_good: bool,
     /// Shared by all states of a process.

@@ -44,6 +44,33 @@ fn a_new_generation_is_active_on_all_workers() {
 }
 
 #[test]
+fn an_edit_of_a_users_file_raises_the_generation() {
+    let entry = |user: &str| format!("{user}:{{SHA}}5en6G6MezRroT3XKqkdPOmY/BfQ=\n");
+    let directory = TempDir::new("users");
+    let users_file = directory.write("users", entry("ann"));
+    let routes = json!({"http": {
+        "routers": {"r": {"rule": "Host(`r`)", "service": "noop@internal", "middlewares": ["m"]}},
+        "middlewares": {"m": {"basicAuth": {"usersFile": users_file}}},
+    }});
+    let site = start_proxy(&routes.to_string());
+    let request = b"GET / HTTP/1.1\r\nHost: r\r\nAuthorization: Basic YW5uOnNlY3JldA==\r\n\r\n";
+    for (content, status, is_rejected) in [
+        (entry("bob"), "401", false),
+        (entry("ann"), "418", false),
+        (entry("bob") + "no colon\n", "401", true),
+        (entry("ann"), "418", false),
+    ] {
+        let (before, _) = site.generation();
+        directory.replace("users", &content);
+        eventually("a new generation", || site.generation().0 > before);
+        let mut connection = site.connect();
+        connection.send(request);
+        let (actual, _) = status_and_body(&connection.read_raw_response("GET", b"", b""));
+        assert_eq!((&*actual, site.generation().1), (status, is_rejected), "{content}");
+    }
+}
+
+#[test]
 fn the_generation_reports_a_rejected_change_until_it_is_repaired() {
     let valid = Upstreams::start().file("r", "a");
     let site = start_proxy(&valid);

@@ -120,7 +120,7 @@ impl OverviewView {
         let rejected = has_disabled_objects
             || state.has_rejected_input()
             || alerts.is_some_and(AlertManager::is_reload_rejected);
-        let number = state.generation + state.error_only_updates;
+        let number = state.generation + state.updates_without_snapshot;
         Self {
             generation: GenerationView { number, rejected },
             http,

@@ -30,10 +30,28 @@ impl ControlLoop {
             self.update_readiness();
         }
         if self.errors().ne(&previous_errors) {
-            // Scripts wait for the count, and then read the diagnostics.
-            self.publish_status();
-            self.state.send_modify(|state| Arc::make_mut(state).error_only_updates += 1);
+            self.publish_update_without_snapshot();
         }
+    }
+
+    /// Reacts to a change in a middleware's file or background task.
+    pub(super) fn process_middleware_changes(&mut self) {
+        let has_reloaded = self.file_reloader.take_reloaded();
+        // A file that is back ends its grace period.
+        let has_grace = self.evaluated.as_ref().is_some_and(|it| it.expires_at().is_some());
+        self.is_outdated |= has_grace || self.file_reloader.has_outdated_sources();
+        self.recompute_diagnostics();
+        if has_reloaded && !self.is_outdated {
+            self.publish_update_without_snapshot();
+        } else {
+            self.publish_status();
+        }
+    }
+
+    fn publish_update_without_snapshot(&mut self) {
+        // Scripts wait for the count, and then read the diagnostics.
+        self.publish_status();
+        self.state.send_modify(|state| Arc::make_mut(state).updates_without_snapshot += 1);
     }
 
     fn errors(&self) -> impl Iterator<Item = &Diagnostic> {
