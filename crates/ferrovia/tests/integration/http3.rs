@@ -148,20 +148,21 @@ fn new_request_succeeds_while_stalled_uploads_exceed_the_flow_control_budget() {
     assert!(answers[0]["status"].is_null(), "it waited for the stalled uploads to fail");
 }
 
-/// Uploads more bodies at once than the budget covers, to a server that takes one at a time.
+/// Returns more bodies than the budget covers, and their uploads to a server that takes one at a time.
 /// Without a length, each may fill its whole stream window.
-fn queue_uploads(shop: &Shop) -> (Vec<String>, Value) {
+fn queued_uploads() -> (Vec<String>, Value) {
     let body = |index| (0..40_000).map(|number| format!("{index}:{number} ")).collect();
     let bodies: Vec<String> = (0..12).map(body).collect();
     let step = |body| json!({"method": "POST", "path": "/queued", "body": [body], "wait": false});
-    let answers = shop.ask(bodies.iter().map(step).collect())["answers"].take();
-    (bodies, answers)
+    let steps = bodies.iter().map(step).collect();
+    (bodies, steps)
 }
 
 #[test]
 fn queued_uploads_beyond_the_memory_budget_all_arrive() {
     let Some(shop) = Shop::start(json!({})) else { return };
-    let (bodies, answers) = queue_uploads(&shop);
+    let (bodies, steps) = queued_uploads();
+    let answers = &shop.ask(steps)["answers"];
     assert!((0..bodies.len()).all(|index| answers[index]["status"] == 200), "{answers}");
     let received = shop.log.wait_and_take(bodies.len(), TIMEOUT);
     for body in bodies {
@@ -172,10 +173,10 @@ fn queued_uploads_beyond_the_memory_budget_all_arrive() {
 #[test]
 fn newest_queued_uploads_are_reset_without_a_temporary_directory() {
     let Some(shop) = Shop::start_with(ferrovia().env("TMPDIR", "/nonexistent")) else { return };
-    // Rarely, the earlier uploads finish before the later ones have used up the window.
-    let mut attempts = (0..5).map(|_| queue_uploads(&shop).1);
-    let has_failure = |answers: &Value| (0..12).any(|index| answers[index]["status"] != 200);
-    let answers = attempts.find(has_failure).expect("a standstill");
+    let (_, mut steps) = queued_uploads();
+    // Otherwise the first upload may finish before the later ones have used up the window.
+    steps[0]["after_reset"] = true.into();
+    let answers = &shop.ask(steps)["answers"];
     assert!((0..6).all(|index| answers[index]["status"] == 200), "{answers}");
     assert_eq!(answers[11]["reset"], 0x10c, "{answers}");
     eventually("the warning", || shop.site.log().contains("TMPDIR has no room"));

@@ -7,7 +7,7 @@ order. Each step waits for its end unless `wait` is false.
 A step is a request (`method`, `path`, `headers`, `body` in pieces, `trailers`), raw frames on a new stream (`raw`, in
 hexadecimal, `unidirectional`), or a websocket (`websocket`: what it sends). A request is over for the steps behind it
 when `enough` bytes have come back, or at once if nobody is to wait for its end (`leave`) or the client takes it back
-(`cancel`).
+(`cancel`). With `after_reset`, its body follows once the server has reset any stream.
 
 Other steps: `hold`, after which responses get no more room until it is false; `rest`, which waits for the end of all
 requests; `move`, after which the client has another address, that of its text if it is one; and `pause`: the client
@@ -37,6 +37,7 @@ class Client(QuicConnectionProtocol):
         self.ended = {}
         self.whole = {}
         self.over = None
+        self.was_reset = asyncio.Event()
 
     def quic_event_received(self, event):
         if isinstance(event, ConnectionTerminated):
@@ -46,6 +47,7 @@ class Client(QuicConnectionProtocol):
             return
         if isinstance(event, StreamReset) and event.stream_id in self.answers:
             self.answers[event.stream_id]["reset"] = event.error_code
+            self.was_reset.set()
             self.ended[event.stream_id].set()
             self.whole[event.stream_id].set()
         for came in self.http.handle_event(event):
@@ -130,6 +132,8 @@ class Client(QuicConnectionProtocol):
         self.transmit()
         if sent is not None:
             self.http.send_data(stream, bytes.fromhex(sent), end_stream=False)
+        if step.get("after_reset"):
+            await asyncio.wait_for(self.was_reset.wait(), TIME_MAX)
         for number, piece in enumerate(pieces):
             data = b"x" * piece if isinstance(piece, int) else piece.encode("latin-1")
             is_last = number == len(pieces) - 1 and not trailers and not step.get("unfinished")
