@@ -62,10 +62,12 @@ impl ControlPlaneState {
         Some(&self.evaluated.0.as_ref()?.compiled.snapshot)
     }
 
-    /// Returns `true` if an error keeps a source, a referenced file or a newer version of an object
+    /// Returns `true` if an error keeps a provider, a source, a referenced file or a definition
     /// from taking effect.
     pub fn has_rejected_input(&self) -> bool {
         self.uses_last_good
+            || self.providers.iter().any(|provider| provider.error().is_some())
+            || self.updates.iter().any(|update| update.has_shadowed_objects)
             || self.updates.iter().any(|update| update.source_failures().next().is_some())
             || self.evaluated.0.as_deref().is_some_and(EvaluatedConfig::has_skipped_input)
     }

@@ -80,6 +80,7 @@ fn the_generation_reports_a_rejected_change_until_it_is_repaired() {
         ("r.yml", "http: [", &*valid),
         ("r.yml", &valid.replace("Host(", "Hots("), &valid),
         ("new.yml", "http: [", "{}"),
+        ("z.yml", &valid.replace("Host(`r`)", "Host(`z`)"), &valid),
         ("new.yml", without_service, "{}"),
         ("new.yml", "tls: {certificates: [{certFile: none.pem, keyFile: none.pem}]}", "{}"),
         ("new.yml", "tls: {options: {o: {clientAuth: {caFiles: [none.pem]}}}}", "{}"),
@@ -89,6 +90,11 @@ fn the_generation_reports_a_rejected_change_until_it_is_repaired() {
         site.apply_file(name, repaired);
         assert!(!site.generation().1, "the repair of {broken}");
     }
+    let elsewhere = site.directory().join("elsewhere");
+    fs::rename(site.dynamic_dir(), &elsewhere).expect("a directory");
+    eventually("the missing directory", || site.generation().1);
+    fs::rename(elsewhere, site.dynamic_dir()).expect("a directory");
+    eventually("the directory's return", || !site.generation().1);
     site.reload_with(json!({"core": {"workers": 3}}));
     assert!(site.generation().1);
     site.reload_with(json!({"core": null}));

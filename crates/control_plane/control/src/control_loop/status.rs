@@ -19,6 +19,7 @@ impl ControlLoop {
     /// Refreshes diagnostics and source locations after an update that changed no object.
     pub(super) fn refresh_locations(&mut self) {
         let previous_errors: Vec<_> = self.errors().cloned().collect();
+        let was_rejected = self.state.borrow().has_rejected_input();
         if let Some(origins) = self.recompute_diagnostics() {
             let has_last_good = self.uses_last_good();
             let updates = self.updates.values().cloned().collect();
@@ -29,7 +30,8 @@ impl ControlLoop {
             });
             self.update_readiness();
         }
-        if self.errors().ne(&previous_errors) {
+        let is_rejected = self.state.borrow().has_rejected_input();
+        if is_rejected != was_rejected || self.errors().ne(&previous_errors) {
             self.publish_update_without_snapshot();
         }
     }

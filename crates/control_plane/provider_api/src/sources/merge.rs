@@ -129,6 +129,8 @@ impl<'a> SourceMerger<'a> {
 
     /// Reports that an earlier source already defines a name.
     fn report_conflict(&mut self, kind: ConfigObjectKind, name: &str, content: &DecodedConfig) {
+        self.update.has_shadowed_objects |=
+            !self.update.configuration.has_equal_object(&content.configuration, kind, name);
         let elsewhere = match self.update.locations.find(kind, name, "") {
             Some(place) => format!("is already defined at {place}; this definition is ignored"),
             None => "is already defined elsewhere; this definition is ignored".to_owned(),

@@ -24,6 +24,8 @@ pub struct MergedProviderConfig {
     pub diagnostics: Vec<Diagnostic>,
     /// Whether a source is invalid, and its last known good content is used instead.
     pub uses_last_good: bool,
+    /// Whether a definition is ignored, because an earlier source defines its name differently.
+    pub has_shadowed_objects: bool,
     /// Whether its servers are ephemeral, like containers, so that an address may be reused by
     /// another one.
     pub reuses_addresses: bool,
@@ -57,6 +59,7 @@ impl MergedProviderConfig {
             locations: ObjectLocations::default(),
             diagnostics: Vec::new(),
             uses_last_good: false,
+            has_shadowed_objects: false,
             reuses_addresses: false,
             duplicate_policy: DuplicateNamePolicy::Conflict,
             owners: Arc::default(),
@@ -106,6 +109,7 @@ impl MergedProviderConfig {
     pub fn has_same_metadata(&self, other: &Self) -> bool {
         self.diagnostics == other.diagnostics
             && self.locations == other.locations
+            && self.has_shadowed_objects == other.has_shadowed_objects
             && self.failed_instances == other.failed_instances
     }
 }
