@@ -93,7 +93,9 @@ impl ProxyArgs {
             {
                 return Err(format!("--{name} conflicts with --{other}"));
             }
-            return Err(format!("--{name} needs a site such as --from example.org"));
+            return Err(format!(
+                "--{name} needs a site such as --from example.org or https://example.org:8443"
+            ));
         }
         Ok(parsed)
     }
@@ -368,7 +370,10 @@ mod tests {
             &["--local-ca", "--from=a.org", "--to=1", "--email=a@b"],
             Err("--email conflicts with --local-ca"),
         );
-        check(&["--local-ca", "--to=1"], Err("--local-ca needs a site such as --from example.org"));
+        check(
+            &["--local-ca", "--to=1"],
+            Err("--local-ca needs a site such as --from example.org or https://example.org:8443"),
+        );
     }
 
     #[test]
@@ -387,7 +392,10 @@ mod tests {
         check(&[], Err("missing upstream, such as --to http://localhost:3000"));
         check(&["--from"], Err("--from needs a value"));
         check(&["--form=1"], Err("unknown flag --form (did you mean --from?)"));
-        check(&["--to=1", "--email=a@b"], Err("--email needs a site such as --from example.org"));
+        check(
+            &["--to=1", "--email=a@b"],
+            Err("--email needs a site such as --from example.org or https://example.org:8443"),
+        );
         let mismatch = "--from: all values must be hostnames with one scheme and port";
         check(&["--from=a.org", "--from=http://b.org"], Err(mismatch));
         check(&["--from=a.org", "--from=:1"], Err(mismatch));
