@@ -65,20 +65,21 @@ systemctl reload ferrovia
 dpkg -i /ferrovia.deb > /dev/null
 until_true sh -c "journalctl -u ferrovia | grep 'serves now'"
 [ "$(main)" = "$first" ] && echo "updated: $(web)"
-# Only the running process still has these users.
-echo 'ann:{SHA}x' > /etc/ferrovia/users
+# Only the running process will still have this rule.
+mkdir /etc/ferrovia/rules
+echo 'SecAction "id:1,phase:1,deny,status:401"' > /etc/ferrovia/rules/own.conf
 cat > /etc/ferrovia/dynamic/shop.yml <<'SHOP'
 http:
-  routers: {shop: {rule: 'Path(`/`)', entryPoints: [web], service: noop@internal, middlewares: [login]}}
-  middlewares: {login: {basicAuth: {usersFile: /etc/ferrovia/users}}}
+  routers: {shop: {rule: 'Path(`/`)', entryPoints: [web], service: noop@internal, middlewares: [waf]}}
+  middlewares: {waf: {waf: {rules: /etc/ferrovia/rules, mode: block, directives: [Include own.conf]}}}
 SHOP
-has_login() { [ "$(web)" = 401 ]; }
-until_true has_login
-rm /etc/ferrovia/users
+has_rule() { [ "$(web)" = 401 ]; }
+until_true has_rule
+sed -i s/SecAction/SecActoin/ /etc/ferrovia/rules/own.conf
 dpkg -i /ferrovia.deb > /printed 2>&1 && echo "kept: $(web)"
 grep -o -e 'upgrade refused' -e 'shop@file' -e 'NOT running' /printed
 ferrovia upgrade --force > /dev/null && echo forced
-rm /etc/ferrovia/dynamic/shop.yml
+rm -r /etc/ferrovia/dynamic/shop.yml /etc/ferrovia/rules
 kill -KILL "$first"
 echo "crashed: $(web)"
 # More failures than systemd allows by itself, with a client that waits.
