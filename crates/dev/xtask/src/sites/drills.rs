@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::OUTAGES;
+use super::group_of;
 use super::load::{Load, Transfers};
 use super::outcome::Outcome;
 use super::request::TIMEOUT;
@@ -62,9 +62,8 @@ impl DrillPlan {
     }
 
     pub(super) fn run(&self, script: &SiteScript) -> Result<()> {
-        // The outage drill has its own visitors and goals.
-        if script.name.starts_with(OUTAGES) {
-            let result = script.call("run_outages");
+        if let Some(group) = group_of(&script.name) {
+            let result = script.call(&format!("run_{group}"));
             print!("{}", script.take_file("report").unwrap_or_default());
             return result;
         }

@@ -32,10 +32,12 @@ use crate::namespaces;
 pub(crate) const USAGE: &str = "\
 usage: cargo xtask sites [NAME] [--drill LIST] [--seed N] [--short] [--ferrovia PATH] [--hold]
        cargo xtask sites outages[/ENGINE] [--ferrovia PATH] [--hold]
+       cargo xtask sites trials[/NAME] [--ferrovia PATH] [--hold]
 
 Sets up the sites of scripts/sites in network namespaces without an uplink, and runs drills under
 load. Installs the engines from Debian and conda-forge. Needs root, iproute2 and micromamba.
 `outages` breaks applications on each engine of scripts/sites/outages, and checks the alerts.
+`trials` follows the manual with the platforms and applications of scripts/sites/trials.
 
   --drill LIST      rollout, update, rollback, broken-update, crash, power-loss, drain, reboot,
                     cold-start, or none; default: all. A rollback follows an update
@@ -45,8 +47,8 @@ load. Installs the engines from Debian and conda-forge. Needs root, iproute2 and
   --hold            keep the site up afterwards, for debugging
 ";
 
-/// The subdirectory of the outage drill's scripts, which run only if named.
-const OUTAGES: &str = "outages";
+/// The subdirectories whose scripts run only if named. They have their own clients and goals.
+const GROUPS: [&str; 2] = ["outages", "trials"];
 /// Tells a process inside the namespaces which site they belong to.
 const SITE_ENV_VAR: &str = "FERROVIA_SITE";
 /// Exists only in a site's private `/run`.
@@ -61,9 +63,9 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
         let directory = std::env::var_os("SITE_DIR").context("SITE_DIR is not set")?;
         return run_inside(&SiteScript::new(&name, Path::new(&directory)), &plan, must_hold);
     }
-    let is_outage_drill = name.as_ref().is_some_and(|name| name.starts_with(OUTAGES));
-    let mut names = script::site_names(if is_outage_drill { OUTAGES } else { "" })?;
-    if let Some(name) = name.filter(|name| name != OUTAGES) {
+    let group = name.as_deref().and_then(group_of).unwrap_or_default();
+    let mut names = script::site_names(group)?;
+    if let Some(name) = name.filter(|name| name != group) {
         ensure!(names.contains(&name), "unknown site {name:?}; choose from {}", names.join(", "));
         names = vec![name];
     }
@@ -74,6 +76,10 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     });
     ensure!(names.is_empty(), "failed sites: {}", names.join(", "));
     Ok(())
+}
+
+fn group_of(name: &str) -> Option<&'static str> {
+    GROUPS.into_iter().find(|group| name.starts_with(group))
 }
 
 /// Installs a site's engines, and runs this command again in new namespaces.
