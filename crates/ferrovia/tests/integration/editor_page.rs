@@ -4,6 +4,7 @@ mod access_changes;
 mod accounts_and_files;
 mod machine_drain;
 mod notifications;
+mod recorded_sites;
 mod settings;
 mod site_options;
 mod site_routing;
