@@ -389,7 +389,7 @@ endpoints:
   GET /api/edit/files:
     summary: List the files, or get one with its content
     json: Vec<EditorFile> | EditorFile
-    parameters: [file]
+    parameters: [file, siteRouter]
   GET /api/edit/site-form:
     summary: Get the caller's address and properties of middlewares, for the site form
     json: SiteFormFacts
@@ -468,6 +468,7 @@ parameters:
   to: {description: The latest time., schema: {type: string, format: date-time}}
   limit: {description: The number of requests., schema: {type: integer, maximum: 1000, default: 100}}
   file: The name of a file.
+  siteRouter: {name: site, description: "A router of that file, whose site is returned too."}
   Last-Event-ID: {in: header, description: Resumes after this event.}
   If-Match: {in: header, required: true, description: "The quoted hashes of the changed files, or `*`."}
   X-Ferrovia-Edit: {in: header, required: true, description: CSRF protection., schema: {type: string, enum: ["1"]}}
@@ -531,6 +532,8 @@ types:
     perPathKinds: [String]
     perPathMiddlewares: [String]
     identityHeaders: Map<Vec<String>>
+    features: Map<SiteFeature>
+    marks: Map<String>
   UpstreamCertificateRequest: {url: String}
   UpstreamCertificate:
     names: [String]
@@ -542,7 +545,13 @@ types:
     identity: String
   HashedUser: {user: String}
   UndoRequest: {"confirmOpenApi?": bool}
-  EditorFile: {file: String, hash: Option<String>, reason: Option<String>, "text?": String, "value?": Value}
+  EditorFile:
+    file: String
+    hash: Option<String>
+    reason: Option<String>
+    text?: String
+    value?: Value
+    site?: Option<SiteDefinition>
   FormOptions:
     options:
       - path: String

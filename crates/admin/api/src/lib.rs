@@ -24,7 +24,7 @@
 //! - Sites page: `crates/admin/api/dashboard/pages/sites.js`
 //! - Editor pages: `crates/admin/api/dashboard/pages/edit/panel.js` previews and saves a change,
 //!   `crates/admin/api/dashboard/pages/edit/form.js` renders the options
-//! - Site form: `crates/admin/api/dashboard/pages/edit/site/stored.js` finds a site's objects,
+//! - Site form: `crates/admin/api/dashboard/pages/edit/site/stored.js` loads a site's objects,
 //!   `crates/admin/api/dashboard/pages/edit/site/features.js` lists the switches,
 //!   `crates/admin/api/dashboard/pages/edit/site/plan.js` computes the changes
 

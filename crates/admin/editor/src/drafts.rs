@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::decode_dynamic::ConfigObjectKind;
+use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, decode_text};
 use config::located_tree::ConfigTreeNode;
 use config::parse::{FileFormat, parse};
 use config_edit::{DYNAMIC_SCHEMA, EditBudget, FoldedText, KeyPathSegment, check_editable};
@@ -437,6 +437,16 @@ pub(crate) fn try_content_to_json(file: &str, text: &str) -> Option<Value> {
     parse(text, file, FileFormat::from_file_name(file).unwrap_or(FileFormat::Yaml))
         .ok()
         .map(|root| node_to_json(&root))
+}
+
+/// Decodes a file, and reuses what is unchanged since `previous`. `None` if it does not parse.
+pub(crate) fn decode_content(
+    file: &str,
+    text: &str,
+    previous: Option<&DecodedConfig>,
+) -> Option<DecodedConfig> {
+    let format = FileFormat::from_file_name(file).unwrap_or(FileFormat::Yaml);
+    decode_text(text.into(), file, format, previous).ok()
 }
 
 /// Returns the names of all objects in a file.

@@ -13,7 +13,7 @@ use crate::drafts::{FileDrafts, Folder, IfMatchHashes, redact_content, redact_fo
 use crate::edit_request::EditRequest;
 use crate::error::EditorError;
 use crate::object_graph::ObjectGraph;
-use crate::{Author, Editor, active_files, drafts};
+use crate::{Author, Editor, active_files, drafts, site_form};
 
 impl Editor {
     /// Lists the files, or returns one.
@@ -24,6 +24,7 @@ impl Editor {
         settings: &Settings,
     ) -> Result<Value, EditorError> {
         let config_dir = ConfigDir::new(&settings.folder)?;
+        let state = Arc::clone(&self.state.borrow());
         let view = |name: &str, has_text: bool| {
             let place = config_dir.resolve_file(name)?;
             let bytes = place.read()?;
@@ -31,6 +32,9 @@ impl Editor {
             let reason = place.check_editable(&text).err().map(|rejection| rejection.reason);
             let mut view = json!({"file": name, "hash": sha256_hex(&bytes), "reason": reason});
             if has_text {
+                if let Some(router) = request.query_param("site") {
+                    view["site"] = json!(site_form::read_site(&state, name, &text, &router));
+                }
                 let text = match principal.role >= Role::Editor && principal.hosts.is_none() {
                     true => self.redactions.redact(name, &text, redact_for_repair),
                     false => self.redactions.redact(name, &text, redact_content),
@@ -43,7 +47,6 @@ impl Editor {
         if let Some(file) = request.query_param("file") {
             return view(&file, true);
         }
-        let state = Arc::clone(&self.state.borrow());
         let names = active_files::loaded_files(&state)
             .filter_map(|source| config_dir.relative_name(source.path));
         let views = names.map(|name| {

@@ -1,17 +1,21 @@
-//! The facts about middlewares and the caller that the site form plans with.
+//! The facts about sites, middlewares and the caller that the site form plans with.
 
 use config::dynamic::MIDDLEWARE_KINDS;
 use control::ControlPlaneState;
+use control::sites::{SiteDefinition, SiteFeature, SiteReader, description_marks};
 use serde_json::{Map, Value, json};
 use util::url::{UrlParts, split_host_port};
 
 use crate::api_request::EditorRequest;
+use crate::drafts::decode_content;
 
 pub(crate) fn describe(state: &ControlPlaneState, request: &EditorRequest) -> Value {
     let kinds = MIDDLEWARE_KINDS.iter().filter(|kind| kind.is_per_path).map(|kind| kind.name);
     let mut per_path = Vec::new();
     let mut identity_headers = Map::new();
-    for name in state.runtime.middlewares.keys() {
+    let mut features = Map::new();
+    for (name, info) in &state.runtime.middlewares {
+        features.extend(SiteFeature::of(&info.middleware).map(|it| (name.clone(), json!(it))));
         // For a plugin in use, these are the settings of the kind that implements it.
         let Some(settings) = state.active_middleware(name) else { continue };
         if settings.kinds().any(|kind| kind.is_per_path) {
@@ -31,7 +35,20 @@ pub(crate) fn describe(state: &ControlPlaneState, request: &EditorRequest) -> Va
         "perPathKinds": Vec::from_iter(kinds),
         "perPathMiddlewares": per_path,
         "identityHeaders": identity_headers,
+        "features": features,
+        "marks": Value::from_iter(description_marks()),
     })
+}
+
+/// Reads the site of a router from a file's text, which may be newer than the active one.
+pub(crate) fn read_site(
+    state: &ControlPlaneState,
+    file: &str,
+    text: &str,
+    router: &str,
+) -> Option<SiteDefinition> {
+    let decoded = decode_content(file, text, None)?;
+    SiteReader::new(&decoded.configuration.http, &decoded.rejected, state).site_of(router)
 }
 
 /// Any other ACME server may be the operator's own, and certify private names.

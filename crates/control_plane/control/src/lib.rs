@@ -14,6 +14,7 @@
 //! - Objects that pass from one container to another: `evaluate/reassigned.rs`
 //! - Warnings: `evaluate/lint/`; `evaluate/lint/api_routes.rs` finds routes that publish the API
 //! - Guards, as `ferrovia diff` and the linter compare them: `guards.rs`
+//! - Sites, as the site form writes them: `sites/`
 //! - Upstream DNS resolution: `dns_resolver.rs`, `system_resolver.rs`,
 //!   `crates/data_plane/routing/src/endpoint.rs`
 //! - DNS service discovery: `dns_discovery.rs`, `aggregate/dns_expansion.rs`
@@ -57,6 +58,7 @@ mod requested_entry_points;
 mod retry_backoff;
 mod router_summary;
 mod served_inventory;
+pub mod sites;
 mod snapshot_publisher;
 mod state;
 mod system_resolver;
@@ -64,7 +66,6 @@ mod system_resolver;
 mod testing;
 
 pub use self::address_lists::AddressListRefresher;
-pub use self::aggregate::site_roles::is_staging_router;
 pub use self::built_in_services::BuiltInServices;
 pub use self::control_loop::{ControlPlane, ControlPlaneSettings, PeerCatalogs};
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};

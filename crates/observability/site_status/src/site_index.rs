@@ -7,8 +7,9 @@ use alerting::{ALL_SITES, CheckSettings, SiteChecks};
 use config::dynamic::Router;
 use config::keyword_enums::MonitoredSites;
 use control::ControlPlaneState;
+use control::sites::{SiteDefinition, SiteReader, is_marked_monitored};
 use routing::compile::{RouterInfo, RuntimeStatus};
-use routing::qualify;
+use routing::{provider_of, qualify};
 
 use crate::configuration::ConfigurationProblems;
 use crate::failed_instances::FailedInstances;
@@ -26,6 +27,7 @@ pub struct SiteIndex {
     pub sites: Vec<Site>,
     pub(crate) config_problems: ConfigurationProblems,
     examples: ExampleCache,
+    definitions: OnceLock<SiteReader>,
     pub(crate) failures: FailedInstances,
 }
 
@@ -85,6 +87,7 @@ impl SiteIndex {
             sites: sites.collect(),
             config_problems,
             examples: ExampleCache::default(),
+            definitions: OnceLock::new(),
             failures,
         }
     }
@@ -98,6 +101,21 @@ impl SiteIndex {
             }
             Box::new(routes)
         })
+    }
+
+    /// Returns the sites of the file provider that have these routers, in that order.
+    pub fn definitions(
+        &self,
+        routers: &[Arc<IndexedRouter>],
+        state: &ControlPlaneState,
+    ) -> Vec<SiteDefinition> {
+        let mut found: Vec<SiteDefinition> = Vec::new();
+        for router in routers.iter().filter(|it| provider_of(&it.name) == "file") {
+            let reader = self.definitions.get_or_init(|| SiteReader::active(state));
+            let site = reader.site_of(state.locator.configured_name(&router.name));
+            found.extend(site.filter(|site| found.iter().all(|it| it.router != site.router)));
+        }
+        found
     }
 
     pub fn site(&self, hostname: &str) -> Option<&Site> {
@@ -171,7 +189,7 @@ pub(crate) fn is_monitored(state: &ControlPlaneState, router: &Router) -> bool {
     match monitored_sites(state) {
         MonitoredSites::All => true,
         MonitoredSites::None => false,
-        MonitoredSites::Marked => router.description.starts_with("Monitored site"),
+        MonitoredSites::Marked => is_marked_monitored(router),
     }
 }
 

@@ -145,7 +145,7 @@ impl SiteRoutes {
         let child =
             state.runtime.routers.get(&router.name).filter(|_| router.name != router.root_router);
         // The addresses of staging select a side, and restrict no access.
-        let is_staging = child.is_some_and(|info| control::is_staging_router(&info.router));
+        let is_staging = child.is_some_and(|info| control::sites::is_staging_router(&info.router));
         let child = child.and_then(|info| info.rule.as_deref());
         for listener in listeners {
             let Some(entry) = listener.index().router(&router.root_router) else { continue };

@@ -8,7 +8,7 @@ import { childrenOf, quiet } from "./router.js";
 
 /**
  * @typedef {object} SiteServices
- * @property {import("./sites.js").SiteRouter[]} routers Those that have a service.
+ * @property {import("./sites.js").SiteDefinition[]} definitions
  * @property {Map<string, any>} services By qualified name, with their descendants.
  */
 
@@ -33,7 +33,7 @@ export async function loadServices(hostname, signal) {
     services.set(name, service);
     for (const [child] of childrenOf(service)) names.add(qualify(child, name));
   }
-  return { routers, services };
+  return { definitions: site?.definitions ?? [], services };
 }
 
 /**

@@ -10,18 +10,7 @@ import { durationText, serverName } from "./requests/table.js";
 import { childrenOf } from "./router.js";
 import { figuresTable, loadServices } from "./site-services.js";
 
-/**
- * @typedef {import("./site-services.js").SiteServices} SiteServices
- * @typedef {object} Trial
- * @property {string} router A router of the site, for the editor.
- * @property {string} audience
- * @property {number} since
- * @property {string[]} sides The services of production and staging.
- */
-
-/** The description that the site form writes. */
-const MARK = /^Staging of a site\. Since (\S+Z)/;
-const ROUTERS_MAX = 20;
+/** @typedef {import("./site-services.js").SiteServices} SiteServices */
 
 /**
  * @param {string} site
@@ -36,62 +25,25 @@ export function siteStaging(site, hasEditor, signal) {
   node.hidden = true;
   keep(signal, 4, "configuration", async () => {
     const found = await loadServices(site, signal);
-    const trial = findSplit(found) ?? (await findTesters(found, signal));
-    node.hidden = !trial;
-    if (!trial) return;
-    renew(buttons, trial.router, () => hasEditor && actions(trial.router));
-    const [production, side] = trial.sides;
-    const checked = found.services.get(side)?.failover?.service;
-    const names = [production, checked ? qualify(checked, side) : side];
-    const sides = await Promise.all(names.map((one) => measure(one, found, trial.since, signal)));
+    const { router, service, staging } = found.definitions.find((one) => one.staging?.since) ?? {};
+    const since = Date.parse(staging?.since ?? "");
+    node.hidden = !since;
+    if (!staging || !since) return;
+    const id = `${router}@file`;
+    renew(buttons, id, () => hasEditor && actions(id));
+    const names = [service, staging.service].map((one) => qualify(one, id));
+    const sides = await Promise.all(names.map((one) => measure(one, found, since, signal)));
     const start = moment(new Date(sides[0].start));
-    const text = `Staging serves ${trial.audience}. Requests to both services since ${start}:`;
+    const text = `Staging serves ${audience(staging)}. Requests to both services since ${start}:`;
     renew(summary, text, () => text);
     renew(table, sides, () => comparison(sides));
   });
   return node;
 }
 
-/**
- * @param {SiteServices} site
- * @returns {Trial | undefined}
- */
-function findSplit({ routers, services }) {
-  for (const router of routers) {
-    const { description, weighted } = services.get(qualify(router.service, router.name)) ?? {};
-    const since = Date.parse(MARK.exec(description)?.[1] ?? "");
-    /** @type {{ name: string, weight?: number }[]} */
-    const children = weighted?.services ?? [];
-    if (!since || children.length !== 2) continue;
-    const [kept, moved] = children.map((one) => one.weight ?? 1);
-    const audience = `${share(moved, kept + moved)} of the users`;
-    const sides = children.map((one) => qualify(one.name, router.name));
-    return { router: router.configuredName, audience, since, sides };
-  }
-  return undefined;
-}
-
-/**
- * @param {SiteServices} site
- * @param {AbortSignal} signal
- * @returns {Promise<Trial | undefined>}
- */
-async function findTesters({ routers }, signal) {
-  if (!routers.some((one) => one.rule.startsWith("ClientIP("))) return undefined;
-  const candidates = routers.filter((one) => /^(ClientIP\(|PathPrefix\(`\/`\)$)/.test(one.rule));
-  const details = await Promise.all(
-    candidates.slice(0, ROUTERS_MAX).map(({ name }) => get(["http", "routers", name], {}, signal)),
-  );
-  const testers = details.find((one) => MARK.test(one.description));
-  const since = Date.parse(MARK.exec(testers?.description)?.[1] ?? "");
-  const main = details.find(
-    (one) => one.rule.startsWith("Path") && String(one.parentRefs) === String(testers?.parentRefs),
-  );
-  if (!since || !main) return undefined;
-  const audience = [...testers.rule.matchAll(/`([^`]+)`/g)].map((match) => match[1]).join(", ");
-  const sides = [main, testers].map((one) => qualify(one.service, one.name));
-  return { router: testers.name, audience, since, sides };
-}
+/** @param {import("./sites.js").SiteStaging} staging */
+const audience = ({ split, weights: [kept, moved], addresses }) =>
+  split ? `${share(moved, kept + moved)} of the users` : addresses.join(", ");
 
 /**
  * Adds up the traffic of a service's load balancers.

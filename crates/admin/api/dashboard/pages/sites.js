@@ -23,6 +23,18 @@ import { siteTraffic, withTotals } from "./site-traffic.js";
  * @property {string} service
  * @property {boolean} isRedirect
  * @property {boolean} isWithdrawn
+ * @typedef {object} SiteDefinition A site of the file provider. Names are as a file writes them.
+ * @property {string} router
+ * @property {{ hostnames: string[], path: string } | null} address
+ * @property {Record<RouterRole, string | null> & { custom: string[] }} routers
+ * @property {string} service
+ * @property {{ path: string, router: string, service: string }[]} paths
+ * @property {string[]} middlewares
+ * @property {Record<string, string | undefined>} features
+ * @property {SiteStaging | null} staging
+ * @typedef {"redirect" | "login" | "exempt" | "limited" | "unlimited" | "staging" | "fallback"} RouterRole
+ * @typedef {{ service: string, hasOwnService: boolean, failover: ?string, split: ?string,
+ *   weights: number[], addresses: string[], since: ?string }} SiteStaging
  * @typedef {object} Site A row of `/api/sites`.
  * @property {string} hostname
  * @property {string} [url]
@@ -38,6 +50,7 @@ import { siteTraffic, withTotals } from "./site-traffic.js";
  * @property {boolean} hasDestination
  * @property {import("./site-monitoring.js").SiteChange} [lastChange]
  * @property {SiteRouter[]} routers
+ * @property {SiteDefinition[]} [definitions] Missing on nodes of earlier builds.
  * @property {{ kind: string, service: string, targets: string[], targetCount: number, status: Verdict }} upstream
  * @property {{ resolver?: string, notAfter?: string, status: Verdict } | null} certificate
  * @property {{ restrictedBy: string[], isPartial: boolean, router?: string }} access
@@ -206,8 +219,8 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
  * In a site with paths, the router for the home page is a child of the site's own.
  * @param {Site} site
  */
-function rootFirst({ routers }) {
-  const name = routers[0].configuredName.replace(/-other-paths(-\d+)?@/, "@");
+function rootFirst({ routers, definitions }) {
+  const name = routers[0].provider === "file" && `${definitions?.[0]?.router}@file`;
   const root = routers.find((one) => one.configuredName === name) ?? routers[0];
   return [root, ...routers.filter((one) => one !== root)];
 }

@@ -116,7 +116,7 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/edit/site/hostnames.js" "pages/edit/site/page.js" "pages/edit/site/plan-middlewares.js"
     "pages/edit/site/plan-service.js" "pages/edit/site/plan.js" "pages/edit/site/removal.js"
     "pages/edit/site/saved.js" "pages/edit/site/sections.js" "pages/edit/site/stored.js"
-    "pages/edit/site/switches.js" "pages/edit/site/rows.js" "pages/edit/site/path-routers.js"
+    "pages/edit/site/switches.js" "pages/edit/site/rows.js"
     "pages/edit/site/plan-destination.js" "pages/edit/site/plan-paths.js" "pages/edit/site/plan-tls.js"
     "pages/edit/site/plan-upstreams.js" "pages/edit/site/visitor-page.js"
     "pages/edit/site/exemption-fields.js" "pages/edit/site/exemption-rule.js"

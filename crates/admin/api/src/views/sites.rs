@@ -8,6 +8,7 @@ use std::sync::Arc;
 use alerting::{AlertManager, CheckSettings};
 use config::dynamic::Middleware;
 use config::redacted_url;
+use control::sites::SiteDefinition;
 use routing::{provider_of, qualify};
 use serde::Serialize;
 use site_status::{
@@ -29,6 +30,8 @@ pub(crate) struct SiteView<'a> {
     status: Arc<Verdict>,
     routers: Vec<RouterView<'a>>,
     router_count: usize,
+    /// The sites of the file provider to which those routers belong, the main one first.
+    definitions: Vec<SiteDefinition>,
     upstream: UpstreamView<'a>,
     certificate: Option<CertificateStatus<'a>>,
     dns: Arc<Verdict>,
@@ -168,12 +171,14 @@ impl<'a> SiteView<'a> {
         };
         let middleware =
             |(name, settings)| MiddlewareView { name, kind: middleware_type(settings) };
+        let routers = &site.routers[..site.routers.len().min(ROUTERS_MAX)];
         Self {
             hostname: &site.hostname,
             url: site_url(status, site),
             provider: provider_of(&site.main_router().name),
             status: status.site_verdict(site),
-            routers: site.routers.iter().take(ROUTERS_MAX).map(router).collect(),
+            routers: routers.iter().map(router).collect(),
+            definitions: status.index.definitions(routers, status.state),
             router_count: site.routers.len(),
             upstream: UpstreamView::new(status, site),
             certificate: status.certificate_status(site),

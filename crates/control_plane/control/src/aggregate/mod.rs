@@ -11,7 +11,6 @@ mod object_id;
 mod optional_health_checks;
 mod qualified_objects;
 mod site_paths;
-pub(crate) mod site_roles;
 mod site_staging;
 mod static_inputs;
 #[cfg(test)]

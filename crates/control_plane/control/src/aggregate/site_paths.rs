@@ -15,9 +15,9 @@ use config::protection::ProtectionModel;
 use routing::compile::effective_priority;
 use routing::qualify;
 
-use super::site_roles::{FILE, SiteRole, is_from_form, parse_rule, site_by_name, site_names};
 use super::site_staging::{StagingSplits, main_services, suspend_router};
 use super::{MergedConfig, StaticInputs};
+use crate::sites::roles::{FILE, SiteRole, is_from_form, parse_rule, site_by_name, site_names};
 
 /// The protection that the paths of sites lack.
 #[derive(Clone, Default)]
@@ -115,7 +115,7 @@ pub(crate) fn inherits_protection(
 ) -> bool {
     let is_related = match (SiteRole::of(name, path), SiteRole::of(main_name, main)) {
         (Some(SiteRole::Path), _) if path.parent_refs.is_empty() => {
-            site_names(name).any(|site| site == main_name)
+            site_names(name).any(|site| main_name.strip_suffix(FILE) == Some(site))
         }
         (Some(SiteRole::Path), Some(SiteRole::Fallback)) | (_, Some(SiteRole::Login)) => true,
         _ => false,

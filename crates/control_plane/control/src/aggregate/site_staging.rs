@@ -11,8 +11,8 @@ use config::protection::ProtectionModel;
 use routing::qualify;
 
 use super::site_paths::ProtectionGap;
-use super::site_roles::{FILE, STAGING, is_staging_router};
 use super::{MergedConfig, StaticInputs};
+use crate::sites::roles::{FILE, STAGING, is_staging_router};
 
 #[derive(Clone, Default)]
 pub(super) struct StagingSplits {

@@ -2,6 +2,7 @@
 // The existing objects that a site can use.
 
 import { get, list } from "../../../api.js";
+import { FEATURES } from "./features.js";
 
 /**
  * @typedef {Record<string, any>} ApiObject An object as the API or a file has it.
@@ -19,6 +20,8 @@ import { get, list } from "../../../api.js";
  * @property {string[]} perPathKinds The middleware types that must run after a path is chosen.
  * @property {string[]} perPathMiddlewares The existing middlewares of those types.
  * @property {Record<string, string[]>} identityHeaders By login: the headers that name the user.
+ * @property {Record<string, string>} features By middleware: the switch that stands for it.
+ * @property {Record<string, string>} marks By role: the start of an object's `description`.
  */
 
 const LISTED_MAX = 500;
@@ -88,13 +91,25 @@ export async function loadCatalog(signal) {
     entryPoints: tcp.map(({ name }) => name),
     secure,
     plain: plain === secure ? undefined : plain,
-    middlewares: new Map(middlewares.filter(isUsable).map((one) => [localName(one.name), one])),
+    middlewares: new Map(
+      middlewares.filter(isUsable).map((one) => [localName(one.name), withFeature(facts, one)]),
+    ),
     services: services.filter(isUsable),
     certified: certificates
       .filter(({ resolver, notAfter }) => !resolver && Date.parse(notAfter) > Date.now())
       .flatMap(({ commonName, sans }) => [commonName, ...(sans ?? [])]),
   };
 }
+
+/**
+ * Adds the switch that stands for a middleware, if any.
+ * @param {Pick<Catalog, "features">} catalog
+ * @param {ApiObject} middleware
+ */
+export const withFeature = ({ features }, middleware) => ({
+  ...middleware,
+  feature: FEATURES.find(({ id }) => id === features[middleware.name]),
+});
 
 /**
  * @param {Catalog} catalog

@@ -17,7 +17,6 @@ import { HTML_TYPE } from "./visitor-page.js";
  * @typedef {object} Feature
  * @property {string} id The name of the switch, and the suffix of the middleware's name.
  * @property {string} kind
- * @property {string[]} [alternatives] Other middleware types with the same purpose.
  * @property {string} title
  * @property {string} text
  * @property {ApiObject} [fixed] Options of a new middleware that have no field.
@@ -97,7 +96,6 @@ export const FEATURES = [
   {
     id: "from",
     kind: "ipAllowList",
-    alternatives: ["ipwhitelist"],
     title: "IP allowlist",
     text: "Allow only these networks",
     options: [
@@ -147,7 +145,6 @@ export const FEATURES = [
   {
     id: "login",
     kind: "basicAuth",
-    alternatives: ["digestauth", "ldap"],
     title: "Basic authentication",
     text: "Ask for a username and password",
     options: [
@@ -167,7 +164,6 @@ export const FEATURES = [
   {
     id: "sso",
     kind: "oidc",
-    alternatives: ["forwardauth"],
     title: "Single sign-on",
     text: "Log in with an OpenID Connect provider",
     fixed: { scopes: ["openid", "email", "profile"] },
@@ -276,31 +272,6 @@ const EARLY = new Set(
 );
 
 /**
- * Returns the switch that stands for a middleware.
- * @param {ApiObject | undefined} middleware From the API, or `{ feature }` for a planned one.
- * @returns {Feature | undefined}
- */
-export function featureOf(middleware) {
-  if (middleware?.feature) return middleware.feature;
-  const type = middleware?.type?.toLowerCase();
-  if (type === "headers") {
-    // A switch must not turn off options that it does not show.
-    const keys = Object.keys(middleware?.headers ?? {});
-    return FEATURES.find(
-      (one) => keys.length && keys.every((key) => one.options.some((option) => option.key === key)),
-    );
-  }
-  if (type === "errors" || type === "respond")
-    return FEATURES.find(
-      (one) =>
-        one.kind === type && String(one.fixed?.status) === String(middleware?.[type]?.status),
-    );
-  return FEATURES.find(
-    (one) => one.kind.toLowerCase() === type || one.alternatives?.includes(type),
-  );
-}
-
-/**
  * Adds a middleware to a list without reordering the others. A check goes before anything that may
  * respond, cache or rewrite.
  * @param {string[]} names
@@ -315,7 +286,7 @@ export function insertInOrder(names, name, find) {
     const members = middleware?.chain?.middlewares;
     if (members && !parents.includes(name))
       return members.flatMap((one) => ranks(one, [...parents, name]));
-    const feature = featureOf(middleware);
+    const feature = middleware?.feature;
     if (feature) return [FEATURES.indexOf(feature)];
     return [EARLY.has(middleware?.type?.toLowerCase()) ? -1 : FEATURES.length - 1.5];
   };

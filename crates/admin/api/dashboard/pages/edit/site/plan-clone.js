@@ -5,8 +5,7 @@
 import { member } from "../form.js";
 import { localName } from "./catalog.js";
 import { InputError, parseRule } from "./hostnames.js";
-import { parentsOf } from "./path-routers.js";
-import { checkRemovable, listAt, ownObjects } from "./stored.js";
+import { checkRemovable, listAt, ownObjects, parentsOf } from "./stored.js";
 
 /**
  * @typedef {import("./stored.js").Stored} Stored

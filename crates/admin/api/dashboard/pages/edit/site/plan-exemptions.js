@@ -6,7 +6,6 @@ import { member } from "../form.js";
 import { fullName, localName } from "./catalog.js";
 import { formatExemptions, parseOpenPaths, parseRanges } from "./exemption-rule.js";
 import { ANY_PATH, InputError } from "./hostnames.js";
-import { MARKS } from "./path-routers.js";
 import { CALLBACK_PATH } from "./plan-middlewares.js";
 import { listAt } from "./stored.js";
 
@@ -67,14 +66,14 @@ export async function planGates(draft, gated, reorder) {
   }
   return [
     await draft.create("routers", `${name}-login`, {
-      description: MARKS.login,
+      description: draft.catalog.marks.login,
       parentRefs: [name],
       rule: ANY_PATH,
       priority: 1,
       middlewares: gated,
     }),
     await draft.create("routers", `${name}-no-login`, {
-      description: MARKS.exempt,
+      description: draft.catalog.marks.exempt,
       parentRefs: [name],
       // Any other child of the site, which may be stricter, comes first.
       priority: 2,

@@ -5,13 +5,12 @@ import { member } from "../form.js";
 import { fullName, localName } from "./catalog.js";
 import { rowIds } from "./draft.js";
 import { ANY_PATH, InputError, formatPathRule, parsePath, suggestName } from "./hostnames.js";
-import { MARKS, parentsOf } from "./path-routers.js";
 import { hasExemptions, planGates, splitAtLogin } from "./plan-exemptions.js";
 import { planPin } from "./plan-pin.js";
 import { planRateLimit } from "./plan-rate-limit.js";
 import { planStagingRouter } from "./plan-staging.js";
 import { SERVICE_NAME, newServer } from "./plan-upstreams.js";
-import { listAt, onlyServer } from "./stored.js";
+import { listAt, onlyServer, parentsOf } from "./stored.js";
 
 /**
  * @typedef {import("./draft.js").Draft} Draft
@@ -45,7 +44,7 @@ export async function planRouters(draft, options, shared, reorder) {
   else if (site?.fallback) draft.update(site.fallback, { parentRefs, ...handling });
   else
     await draft.create("routers", `${name}-other-paths`, {
-      description: `${MARKS.fallback} Add access control to the router ${name}.`,
+      description: `${draft.catalog.marks.fallback} Add access control to the router ${name}.`,
       parentRefs,
       rule: ANY_PATH,
       priority: 1,
@@ -133,10 +132,10 @@ async function planPaths(draft, parentRefs, inherit) {
     };
     planPin(draft, `path-pin-${id}`, options.service, stored?.service);
     if (stored) draft.update(stored.router, options);
-    else await draft.create("routers", name, { description: MARKS.path, ...options });
+    else await draft.create("routers", name, { description: draft.catalog.marks.path, ...options });
     if (!stored || parentsOf(stored.router.value).length) continue;
     if (!member(stored.router.value, "description"))
-      draft.set(stored.router, ["description"], MARKS.path);
+      draft.set(stored.router, ["description"], draft.catalog.marks.path);
     draft.convertedPaths.push(path);
     for (const key of ["priority", "entryPoints", "tls", "observability"])
       if (member(stored.router.value, key) !== undefined) draft.set(stored.router, [key], undefined);

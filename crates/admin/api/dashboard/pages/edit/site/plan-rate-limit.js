@@ -4,7 +4,6 @@
 
 import { member } from "../form.js";
 import { ANY_PATH, InputError, formatPathRule, parsePath } from "./hostnames.js";
-import { MARKS } from "./path-routers.js";
 import { checkRemovable, listAt } from "./stored.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
@@ -44,13 +43,13 @@ export async function planRateLimit(draft, parentRefs) {
   return [
     await draft.upsert(limited, "routers", "limited", {
       // Any other child of the site, which may be stricter, comes first.
-      ...(!limited && { description: MARKS.limited, priority: 2 }),
+      ...(!limited && { description: draft.catalog.marks.limited, priority: 2 }),
       parentRefs,
       ...((isMoved || draft.isChanged("limit", "limit-paths")) && { rule: limitRule(draft) }),
       middlewares,
     }),
     await draft.upsert(unlimited, "routers", "unlimited", {
-      ...(!unlimited && { description: MARKS.unlimited, priority: 1, rule: ANY_PATH }),
+      ...(!unlimited && { description: draft.catalog.marks.unlimited, priority: 1, rule: ANY_PATH }),
       parentRefs,
     }),
   ];

@@ -7,10 +7,9 @@ import { member } from "../form.js";
 import { fullName, localName, lookUp } from "./catalog.js";
 import { formatExemptions } from "./exemption-rule.js";
 import { InputError, splitList } from "./hostnames.js";
-import { MARKS } from "./path-routers.js";
 import { hasSecret, withNumbers } from "./plan-clone.js";
 import { SERVICE_NAME, newServer } from "./plan-upstreams.js";
-import { STAGING_SERVERS, checkRemovable, listAt } from "./stored.js";
+import { checkRemovable, listAt } from "./stored.js";
 
 /**
  * @typedef {import("./draft.js").Draft} Draft
@@ -43,7 +42,7 @@ export async function planStaging(draft, production) {
   if (values["staging-health"])
     // Unlike a health check on the split, this needs none on production.
     side = await draft.upsert(stored?.failover, "services", "staging", {
-      description: MARKS.staging,
+      description: draft.catalog.marks.staging,
       failover: {
         ...member(stored?.failover?.value, "failover"),
         service: side,
@@ -90,7 +89,7 @@ export async function planStagingRouter(draft, parentRefs, inherit) {
 function startNote(draft) {
   if (!draft.isChanged("staging", "staging-server", "staging-for", "staging-share")) return {};
   const now = new Date(Date.now() + draft.catalog.clockOffset);
-  return { description: `${MARKS.staging} Since ${now.toISOString().replace(/\.\d+/, "")}` };
+  return { description: `${draft.catalog.marks.staging} Since ${now.toISOString().replace(/\.\d+/, "")}` };
 }
 
 /**
@@ -159,7 +158,7 @@ async function planServers(draft, production) {
     // The name stays when staging becomes production.
     const color = /-green(-\d+)?$/.test(localName(production)) ? "blue" : "green";
     return draft.create("services", `${draft.name}-${color}`, {
-      description: STAGING_SERVERS,
+      description: draft.catalog.marks.stagingServers,
       loadBalancer: { ...balancerOptions(draft), servers, healthCheck },
       middlewares,
     });

@@ -7,11 +7,10 @@ import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
 import { drainNote } from "./drain-note.js";
-import { parentsOf } from "./path-routers.js";
 import { pinField } from "./pin-field.js";
 import { serviceValues } from "./plan-service.js";
 import { SERVICE_NAME, addressControl, enteredUpstreams } from "./plan-upstreams.js";
-import { onlyServer } from "./stored.js";
+import { onlyServer, parentsOf } from "./stored.js";
 import { toggle } from "./switches.js";
 
 /** @typedef {import("./draft.js").FormContext} FormContext */

@@ -7,7 +7,7 @@ import { field, input, proposals, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName, hasCertificate, localName } from "./catalog.js";
 import { exemptionFields } from "./exemption-fields.js";
-import { ACCESS_CONTROLS, FEATURES, featureOf } from "./features.js";
+import { ACCESS_CONTROLS, FEATURES } from "./features.js";
 import { ANY_HOST, formatAddress, parseAddress, parseRule } from "./hostnames.js";
 import { CALLBACK_PATH } from "./plan-middlewares.js";
 import { serviceValues } from "./plan-service.js";
@@ -320,7 +320,7 @@ function advanced({ site, isClone, catalog }) {
   const offered = [...catalog.middlewares].filter(
     // The last kind belongs to a redirect site, a path or an exemption.
     ([name, one]) =>
-      !featureOf(one) && !one.redirectScheme && !/-(redirect|path-.*-strip|no-aliases|limited)(-\d+)?$/.test(name),
+      !one.feature && !one.redirectScheme && !/-(redirect|path-.*-strip|no-aliases|limited)(-\d+)?$/.test(name),
   );
   const boxes = [...new Set([...used, ...offered.map(([name]) => name)])].map((name) =>
     h(

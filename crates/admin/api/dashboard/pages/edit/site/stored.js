@@ -1,20 +1,20 @@
 // @ts-check
-// Finds the objects of an existing site. No marker identifies them: a site owns what only it uses.
+// Loads the objects of an existing site, which the API names. A site owns what only it uses.
 
 import { get } from "../../../api.js";
 import { ask } from "../calls.js";
 import { member } from "../form.js";
 import { locate, read } from "../object.js";
-import { fullName, localName, lookUp, runtimeNames } from "./catalog.js";
-import { FEATURES, featureOf } from "./features.js";
+import { fullName, localName, lookUp, runtimeNames, withFeature } from "./catalog.js";
+import { FEATURES } from "./features.js";
 import { InputError, parseRule, splitList } from "./hostnames.js";
-import { MARKS, owningSite, siteRouters } from "./path-routers.js";
 import { parseDestination } from "./plan-destination.js";
 import { transportOf } from "./plan-pin.js";
 
 /**
  * @typedef {import("./catalog.js").ApiObject} ApiObject
  * @typedef {import("./catalog.js").Kind} Kind
+ * @typedef {import("../../sites.js").SiteDefinition} SiteDefinition
  * @typedef {object} Stored An object as its file has it, with secrets masked.
  * @property {Kind} kind
  * @property {string} name
@@ -54,8 +54,6 @@ import { transportOf } from "./plan-pin.js";
  */
 
 export const NO_SERVICE = "noop@internal";
-/** The description of a service that is deleted when staging ends. */
-export const STAGING_SERVERS = "Staging servers.";
 /** A router whose description starts like this is checked periodically. */
 export const MONITORED = "Monitored site";
 /** Replaces that mark while the site is disabled. */
@@ -117,6 +115,9 @@ export function listAt(value, key) {
   return Array.isArray(found) ? found : splitList(String(found));
 }
 
+/** @param {unknown} router */
+export const parentsOf = (router) => listAt(router, "parentRefs").map(localName);
+
 /**
  * Throws if an object has middlewares that were added by hand. They may be the site's protection.
  * @param {Stored | undefined} object
@@ -153,31 +154,25 @@ export async function loadSite(id, catalog, signal) {
   const { found } = await locate(place, signal);
   if (!id.endsWith("@file") || !found || found.reason) return null;
   const { file } = found;
-  const http = member((await ask(["files"], { file }, signal)).value, "http");
-  const objects = new SiteObjects(file, http, signal);
-  if (!objects.inFile("routers", localName(id))) return null;
-  const routers = member(http, "routers");
-  const name = owningSite(routers, localName(id)) ?? localName(id);
+  const { value, site } = await ask(["files"], { file, site: localName(id) }, signal);
+  if (!site) return null;
+  /** @type {SiteDefinition} */
+  const definition = site;
+  const { router: name, middlewares: used } = definition;
+  const objects = new SiteObjects(file, member(value, "http"), signal);
   const running = await lookUp("routers", runtimeNames(catalog, "routers", name), signal);
-  const { branches, gates, limits, testers, ...tree } = objects.routerTree(name);
-  const { router, fallback, customChildren } = tree;
-  const twin = objects.inFile("routers", `${name}-http`);
-  const [used, [first]] = [router, twin].map((one) =>
-    listAt(one?.value, "middlewares").map(localName),
-  );
+  const { branches, gates, limits, testers, ...tree } = objects.routerTree(definition);
+  const { router, fallback, customChildren, redirect } = tree;
+  const [first] = listAt(redirect?.value, "middlewares").map(localName);
   const names = [...used, ...FEATURES.map((one) => `${name}-${one.id}`), ...(first ? [first] : [])];
   for (const one of await lookUp("middlewares", names, signal))
-    catalog.middlewares.set(localName(one.name), one);
+    catalog.middlewares.set(localName(one.name), withFeature(catalog, one));
 
-  const isRedirect =
-    member(twin?.value, "rule") === member(router.value, "rule") &&
-    catalog.middlewares.get(first)?.redirectScheme?.scheme === "https";
-  const redirect = isRedirect ? twin : undefined;
   const serving = [router, ...branches.map((one) => one.router), ...customChildren];
   objects.routers = [...serving, ...gates, ...limits, testers, fallback, redirect].flatMap((one) =>
     one ? runtimeNames(catalog, "routers", one.name) : [],
   );
-  const staging = await objects.staging(member(router.value, "service"), testers);
+  const staging = await objects.staging(definition.staging, testers);
   if (staging?.split)
     router.value = { ...router.value, service: member(sidesOf(staging.split)[0], "name") };
   const services = serving.map((one) => localName(member(one.value, "service") ?? ""));
@@ -209,11 +204,10 @@ export async function loadSite(id, catalog, signal) {
   /** @type {StoredSite["features"]} */
   const features = {};
   for (const feature of FEATURES) {
-    const active = used.find((one) => featureOf(catalog.middlewares.get(one)) === feature);
+    const active = definition.features[feature.id];
     const candidate = active ?? `${name}-${feature.id}`;
-    const known = catalog.middlewares.get(candidate);
-    const own =
-      featureOf(known) === feature ? await objects.owned("middlewares", candidate) : undefined;
+    const isMatch = catalog.middlewares.get(candidate)?.feature === feature;
+    const own = isMatch ? await objects.owned("middlewares", candidate) : undefined;
     const pageService = await objects.owned(
       "services",
       member(member(own?.value, "errors"), "service"),
@@ -237,7 +231,6 @@ export async function loadSite(id, catalog, signal) {
     staging,
     limit: await objects.rateLimit(limits),
     inheritsTls,
-    redirect,
     redirectScheme,
     service,
     serviceMiddlewares,
@@ -274,25 +267,25 @@ class SiteObjects {
     return Object.hasOwn(all, name) ? { kind, name, file: this.file, value: all[name] } : undefined;
   }
 
-  /** @param {string} site The name of a router in the file. */
-  routerTree(site) {
-    /** @param {string} name */
-    const stored = (name) => /** @type {Stored} */ (this.inFile("routers", name));
-    const found = siteRouters(member(this.http, "routers"), site);
-    const [root, fallback] = [stored(site), found.fallback ? stored(found.fallback) : undefined];
+  /** @param {SiteDefinition} definition */
+  routerTree({ router, routers, paths }) {
+    /** @param {(string | null)[]} names */
+    const stored = (...names) => names.flatMap((one) => (one && this.inFile("routers", one)) || []);
+    const [root, fallback] = stored(router, routers.fallback);
+    const gates = stored(routers.login, routers.exempt);
     const service = member(fallback?.value, "service");
-    const gates = found.gates.map(stored);
     const names = [root, gates[0], fallback].flatMap((one) => listAt(one?.value, "middlewares"));
     const value = { ...root.value, service, middlewares: [...new Set(names)] };
     return {
       router: fallback ? { ...root, value } : { ...root },
       root,
       gates,
-      limits: found.limits.map(stored),
-      testers: found.staging ? stored(found.staging) : undefined,
+      limits: stored(routers.limited, routers.unlimited),
+      testers: stored(routers.staging).at(0),
+      redirect: stored(routers.redirect).at(0),
       fallback,
-      customChildren: found.custom.map(stored),
-      branches: found.paths.map(({ name, path }) => ({ path, router: stored(name) })),
+      customChildren: stored(...routers.custom),
+      branches: paths.map(({ path, router }) => ({ path, router: stored(router)[0] })),
     };
   }
 
@@ -308,24 +301,18 @@ class SiteObjects {
   }
 
   /**
-   * @param {string | undefined} main The site's service.
+   * A split or failover that another router uses is an ordinary service to the form.
+   * @param {SiteDefinition["staging"]} found
    * @param {Stored | undefined} router
    * @returns {Promise<StoredStaging | undefined>}
    */
-  async staging(main, router) {
-    /** @type {(name: string | undefined, mark: string) => Promise<Stored | undefined>} */
-    const marked = async (name, mark) => {
-      const value = this.inFile("services", localName(name ?? ""))?.value;
-      const isMarked = String(member(value, "description")).startsWith(mark);
-      return isMarked ? this.owned("services", name) : undefined;
-    };
-    const weighted = await marked(main, MARKS.staging);
-    const split = sidesOf(weighted).length === 2 ? weighted : undefined;
-    const side = member(sidesOf(split)[1], "name") ?? member(router?.value, "service");
-    if (!side) return undefined;
-    const failover = await marked(side, MARKS.staging);
-    const target = localName(member(member(failover?.value, "failover"), "service") ?? side);
-    return { target, service: await marked(target, STAGING_SERVERS), failover, split, router };
+  async staging(found, router) {
+    const split = await this.owned("services", found?.split);
+    if (!found || (found.split ? !split : !router)) return undefined;
+    const failover = await this.owned("services", found.failover);
+    if (found.failover && !failover) return { target: found.failover, split, router };
+    const service = found.hasOwnService ? await this.owned("services", found.service) : undefined;
+    return { target: found.service, service, failover, split, router };
   }
 
   /** @param {Stored[]} routers */
@@ -347,7 +334,7 @@ class SiteObjects {
   /**
    * Returns an object if it is editable and only this site uses it.
    * @param {Kind} kind
-   * @param {string | undefined} reference
+   * @param {string | null | undefined} reference
    */
   async owned(kind, reference) {
     const name = localName(reference ?? "");

@@ -6,7 +6,6 @@ import { page } from "../../../parts.js";
 import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
-import { featureOf } from "./features.js";
 import { formatHeaders } from "./header-lines.js";
 import { listAt, pageBody } from "./stored.js";
 import { messageOf } from "./visitor-page.js";
@@ -37,7 +36,7 @@ export function featureSwitch(feature, { site, catalog, person }) {
   const { used, own } = site?.features[id] ?? {};
   const written = own && (member(own.value, kind) ?? {});
   const shared = [...catalog.middlewares]
-    .filter(([name, one]) => featureOf(one) === feature && name !== own?.name)
+    .filter(([name, one]) => one.feature === feature && name !== own?.name)
     .map(([name]) => [name, `Use the middleware ${name}`]);
   const sources = [["", "Only for this site"], ...shared];
   const details = used && page(["http", "middlewares", fullName(used)]);

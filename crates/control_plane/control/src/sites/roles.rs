@@ -11,29 +11,52 @@ use routing::rule::{Rule, RuleSyntax};
 
 /// The job of a router below a site's own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum SiteRole {
-    /// A part of the site with its own router: a path, a rate limit, or the clients of staging.
+pub(crate) enum SiteRole {
+    /// A part of the site with its own upstream.
     Path,
-    /// The sibling of those parts, which leads to the main service.
+    /// The sibling of the paths, which leads to the main service.
     Fallback,
     /// The login of a site that has exemptions.
     Login,
     /// The sibling of the login, for the exempt requests.
     Exemption,
+    /// The client addresses that get staging.
+    Staging,
+    /// The requests with a rate limit.
+    Limited,
+    /// Their sibling, for all other requests.
+    Unlimited,
 }
 
 impl SiteRole {
-    pub(super) fn of(name: &str, router: &Router) -> Option<Self> {
-        let name = name.strip_suffix(FILE)?;
+    /// Returns the role for protection, to which staging and a rate limit are just paths. `name` is
+    /// qualified.
+    pub(crate) fn of(name: &str, router: &Router) -> Option<Self> {
+        Some(match Self::in_file(name.strip_suffix(FILE)?, router)? {
+            Self::Staging | Self::Limited => Self::Path,
+            Self::Unlimited => Self::Fallback,
+            role => role,
+        })
+    }
+
+    pub(super) fn in_file(name: &str, router: &Router) -> Option<Self> {
         let is_child = !router.parent_refs.is_empty();
-        let marked =
-            MARKS.iter().find(|(mark, _)| is_child && router.description.starts_with(mark));
-        match marked {
-            Some((_, role)) => Some(*role),
+        match MARKS.iter().find(|(_, mark, _)| is_child && router.description.starts_with(mark)) {
+            Some((.., role)) => Some(*role),
             None if split_rule(router).is_some() => name.contains(PATH).then_some(Self::Path),
             None => (is_child && name.contains(FALLBACK)).then_some(Self::Fallback),
         }
     }
+}
+
+/// Returns `true` if a router asks for periodic checks of its sites.
+pub fn is_marked_monitored(router: &Router) -> bool {
+    router.description.starts_with("Monitored site")
+}
+
+/// Returns the marks that the form writes, each with its name in the API.
+pub fn description_marks() -> impl Iterator<Item = (&'static str, &'static str)> {
+    MARKS.iter().map(|(name, mark, _)| (*name, *mark)).chain([("stagingServers", STAGING_SERVERS)])
 }
 
 /// Returns `true` for the child router that sends listed addresses to a site's staging side.
@@ -41,18 +64,19 @@ pub fn is_staging_router(router: &Router) -> bool {
     !router.parent_refs.is_empty() && router.description.starts_with(STAGING)
 }
 
-/// Returns the names that the site of a top-level path may have.
-pub(super) fn site_names(path: &str) -> impl Iterator<Item = String> {
-    path.match_indices(PATH).map(|(at, _)| [&path[..at], FILE].concat())
+/// Returns the unqualified names that the site of a top-level path may have.
+pub(crate) fn site_names(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices(PATH).map(|(at, _)| &path[..at])
 }
 
 /// Finds the site of a top-level path.
-pub(super) fn site_by_name<'a>(
+pub(crate) fn site_by_name<'a>(
     routers: &'a ObjectMap<Arc<Router>>,
     name: &str,
     path: &Router,
 ) -> Option<(String, &'a Arc<Router>)> {
     site_names(name).find_map(|site| {
+        let site = [site, FILE].concat();
         let main = routers.get(&site)?;
         may_share_hostname(main, path).then_some((site, main))
     })
@@ -60,7 +84,7 @@ pub(super) fn site_by_name<'a>(
 
 /// Recognizes the form's output by a description, which Traefik lacks, or else by the priority that
 /// the form derives from the site's and the length of the path.
-pub(super) fn is_from_form(path: &Router, main: &Router) -> bool {
+pub(crate) fn is_from_form(path: &Router, main: &Router) -> bool {
     if !path.parent_refs.is_empty() {
         return !main.description.is_empty();
     }
@@ -69,7 +93,7 @@ pub(super) fn is_from_form(path: &Router, main: &Router) -> bool {
     let hosts = hosts.strip_prefix('(').and_then(|it| it.strip_suffix(')')).unwrap_or(hosts);
     let length = |text: &str| i64::try_from(text.encode_utf16().count()).unwrap_or(i64::MAX);
     let base = path.priority.saturating_sub(length(" && PathPrefix(``)") + length(prefix));
-    main.description.starts_with("Monitored site")
+    is_marked_monitored(main)
         || base > 0 && base == main.priority
         || hosts.split(" || ").chain([hosts]).any(|it| base > 0 && base == length(it))
 }
@@ -90,22 +114,23 @@ fn may_share_hostname(site: &Router, path: &Router) -> bool {
     hostnames.iter().any(|host| rule.as_ref().is_none_or(|it| is_shared(it, host)))
 }
 
-pub(super) fn parse_rule(router: &Router) -> Option<Rule> {
+pub(crate) fn parse_rule(router: &Router) -> Option<Rule> {
     Rule::parse(&router.rule, RuleSyntax::from_name(&router.rule_syntax)).ok()
 }
 
-/// The form has the same list in `crates/admin/api/dashboard/pages/edit/site/path-routers.js`.
-const MARKS: [(&str, SiteRole); 7] = [
-    ("Path of a site.", SiteRole::Path),
-    ("Requests that no path takes.", SiteRole::Fallback),
-    ("Requests that need the login.", SiteRole::Login),
-    ("Requests that need no login.", SiteRole::Exemption),
-    (STAGING, SiteRole::Path),
-    ("Requests with a rate limit.", SiteRole::Path),
-    ("Requests without a rate limit.", SiteRole::Fallback),
+const MARKS: [(&str, &str, SiteRole); 7] = [
+    ("path", "Path of a site.", SiteRole::Path),
+    ("fallback", "Requests that no path takes.", SiteRole::Fallback),
+    ("login", "Requests that need the login.", SiteRole::Login),
+    ("exempt", "Requests that need no login.", SiteRole::Exemption),
+    ("staging", STAGING, SiteRole::Staging),
+    ("limited", "Requests with a rate limit.", SiteRole::Limited),
+    ("unlimited", "Requests without a rate limit.", SiteRole::Unlimited),
 ];
 /// Also marks the services that choose between production and staging.
-pub(super) const STAGING: &str = "Staging of a site.";
-pub(super) const FILE: &str = "@file";
+pub(crate) const STAGING: &str = "Staging of a site.";
+/// Marks a service that is deleted when staging ends.
+pub(super) const STAGING_SERVERS: &str = "Staging servers.";
+pub(crate) const FILE: &str = "@file";
 const PATH: &str = "-path-";
 const FALLBACK: &str = "-other-paths";
