@@ -48,7 +48,8 @@ pub(crate) fn undo(args: &Arguments) -> ExitCode {
         let (node, reason) = (text(&missing["node"]), text(&missing["reason"]));
         crate::print_error(&format!("warning: not active on {node}: {reason}"));
     }
-    let message = format!("reverted change {entry}: {}", text(&outcome["summary"]));
+    let parts = ["headline", "summary"].into_iter().filter_map(|name| outcome[name].as_str());
+    let message = format!("reverted change {entry}: {}", Vec::from_iter(parts).join("; "));
     OutputFormat::of(args).print(&escape_line(&message), &outcome)
 }
 
@@ -60,10 +61,9 @@ pub(crate) fn serve(cluster: &Cluster, editor: Arc<Editor>) {
 }
 
 fn describe(entry: &Value) -> String {
-    let change = match text(&entry["description"]) {
-        "" => text(&entry["summary"]),
-        description => description,
-    };
+    // The running process may be an earlier build.
+    let mut texts = ["headline", "description", "summary"].into_iter().map(|it| text(&entry[it]));
+    let change = texts.find(|text| !text.is_empty()).unwrap_or_default();
     match entry["undoes"].as_u64() {
         _ if entry["lost"] == true => format!("lost a conflict, not in effect: {change}"),
         Some(number) => format!("reverted change {number}: {change}"),

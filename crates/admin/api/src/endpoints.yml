@@ -572,6 +572,7 @@ types:
       changes: [RoutingChange]
       withoutEffect: [String]
       lostGuards?: [GuardLoss]
+    headline?: String
     id?: String
     lines?: String
     inStore?: bool
@@ -590,6 +591,7 @@ types:
     summary: String
     files: [{file: String, before: String, after: String}]
     description: String
+    headline: String
     lines: String
     undoes: Option<u64>
     id?: String

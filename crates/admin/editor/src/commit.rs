@@ -189,7 +189,7 @@ impl Editor {
                 .locks_out_caller
                 .then(|| unix_now() + settings.confirm.as_std().as_secs()),
             authored,
-            ..self.history.new_entry(summary, &replacements)?
+            ..self.history.new_entry(summary, &replacements, &self.current_state())?
         };
         if let Some(cluster) = &self.cluster {
             // Every node schedules the rollback when it sees the entry.
@@ -216,6 +216,7 @@ impl Editor {
         });
         let mut response = build_response(files, Some(&report));
         response["number"] = entry.number.into();
+        response["headline"] = entry.headline.into();
         if let Some(is_in_store) = is_in_store {
             response["inStore"] = is_in_store.into();
         }

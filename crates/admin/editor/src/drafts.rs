@@ -456,7 +456,7 @@ fn object_names(root: &ConfigTreeNode) -> impl Iterator<Item = &str> {
     sections.flat_map(|section| section.entries()).map(|(key, _)| key.text.as_str())
 }
 
-fn object_kind(protocol: &str, section: &str) -> Option<ConfigObjectKind> {
+pub(crate) fn object_kind(protocol: &str, section: &str) -> Option<ConfigObjectKind> {
     let is = |one: &str, other: &str| {
         protocol.eq_ignore_ascii_case(one) && section.eq_ignore_ascii_case(other)
     };

@@ -131,8 +131,8 @@ impl Editor {
         // There is no earlier version to compare with the first time a file is seen.
         let Some((_, Some(before))) = seen else { return Ok(()) };
         let change = FileReplacement { target, old_content: before.into_bytes(), new_content };
-        let mut entry =
-            self.history.new_entry("changed outside of the editor".to_owned(), &[change])?;
+        let summary = "changed outside of the editor".to_owned();
+        let mut entry = self.history.new_entry(summary, &[change], &self.current_state())?;
         entry.is_external = true;
         self.history.add(&entry, settings.history)
     }

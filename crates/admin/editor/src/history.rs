@@ -4,12 +4,14 @@ mod description;
 mod legacy_diffs;
 mod legacy_lines;
 mod shared;
+mod site_edits;
 #[cfg(test)]
 mod undo_tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use control::ControlPlaneState;
 use replication::ReplicatedStore;
 use revisions::diff::{self, Hunk};
 use revisions::{EditRef, Repository};
@@ -18,6 +20,7 @@ use serde_json::{Value, json};
 use storage::store::{DirectoryStore, Store, StoredObject, WriteCondition};
 use tokio::runtime::Handle;
 
+pub(crate) use self::description::Description;
 use self::legacy_diffs::LegacyDiffs;
 use self::shared::SharedHistory;
 use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
@@ -63,6 +66,9 @@ pub(crate) struct HistoryEntry {
     /// The changed objects. Entries of earlier releases lack it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) description: String,
+    /// What it did to sites. Entries of earlier builds lack it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) headline: String,
     pub(crate) files: Vec<ChangedFile>,
     /// A unified diff without secrets.
     pub(crate) lines: String,
@@ -171,12 +177,15 @@ impl EditHistory {
         &self,
         summary: String,
         replacements: &[FileReplacement],
+        state: &ControlPlaneState,
     ) -> Result<HistoryEntry, EditorError> {
+        let Description { headline, objects } = Description::new(state, replacements);
         let mut entry = HistoryEntry {
             number: self.list()?.first().map_or(0, |entry| entry.number).saturating_add(1),
             time: unix_now(),
             summary,
-            description: description::from_replacements(replacements),
+            description: objects,
+            headline,
             files: replacements.iter().map(build_changed_file).collect(),
             lines: replacements
                 .iter()
@@ -359,6 +368,10 @@ impl HistoryEntry {
         });
         view["description"] = match self.description.as_str() {
             "" => description::from_paths(&self.files).into(),
+            stored => stored.into(),
+        };
+        view["headline"] = match self.headline.as_str() {
+            "" => view["description"].clone(),
             stored => stored.into(),
         };
         if self.is_lost {

@@ -362,6 +362,10 @@ impl Editor {
         Ok(self.history.find(&entry.lookup_id())?.to_json(true))
     }
 
+    fn current_state(&self) -> Arc<ControlPlaneState> {
+        Arc::clone(&self.state.borrow())
+    }
+
     /// Excludes other changes, and `ferrovia backup`.
     fn lock_changes(&self) -> (Option<std::fs::File>, std::sync::MutexGuard<'_, ()>) {
         let guard = self.change_lock.lock().unwrap_or_else(PoisonError::into_inner);

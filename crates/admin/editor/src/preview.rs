@@ -17,6 +17,7 @@ use crate::drafts::{DraftedFile, redact_content, redact_lines};
 use crate::edit_request::{EditRequest, RequestedChange};
 use crate::edit_response::build_response;
 use crate::error::EditorError;
+use crate::history::Description;
 use crate::{Author, Editor, active_files, history, new_upstreams};
 
 impl Editor {
@@ -41,6 +42,10 @@ impl Editor {
         });
         let mut outcome = build_response(views, report.as_ref());
         outcome["lines"] = files.iter().map(redacted_diff).collect::<String>().into();
+        if report.is_some() {
+            outcome["headline"] =
+                Description::new(&self.current_state(), &excerpts).headline.into();
+        }
         // As with the certificate test, an editor limited by `hosts` may not probe the network.
         let upstreams = upstreams.filter(|_| principal.hosts.is_none()).unwrap_or_default();
         let refusing = self.runtime.block_on(new_upstreams::refusing(&upstreams));

@@ -1,6 +1,6 @@
 //! When each object last changed in this process. It keeps no values.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
@@ -10,6 +10,7 @@ use balance::AdminState;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{ObjectChange, ObjectMap, Service, TcpService};
 use control::ControlPlaneState;
+use control::sites::{SiteEdit, SiteReader, compare};
 use provider_api::{FailedInstance, InstanceFailure};
 use routing::compile::RuntimeStatus;
 use routing::{Endpoint, provider_of, split_name};
@@ -30,12 +31,18 @@ pub struct SiteChange {
     change: &'static str,
     /// The file or container that defines the object, or else its provider.
     source: String,
+    /// What that change did to the site, in the words of the edit history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headline: Option<String>,
 }
 
 impl fmt::Display for SiteChange {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { time, kind, name, change, source } = self;
-        write!(formatter, "{time}, {kind} `{name}` was {change} ({source})")
+        let Self { time, kind, name, change, source, headline } = self;
+        match headline {
+            Some(headline) => write!(formatter, "{time}, {headline} ({source})"),
+            None => write!(formatter, "{time}, {kind} `{name}` was {change} ({source})"),
+        }
     }
 }
 
@@ -46,6 +53,9 @@ pub(crate) struct ChangeLog {
     /// The providers that have delivered. A first delivery is no change.
     providers: Vec<Arc<str>>,
     changes: HashMap<ConfigObjectKind, HashMap<String, ChangeRecord>>,
+    sites: SiteReader,
+    /// The edits of the file provider's sites, newest first.
+    site_edits: VecDeque<(SystemTime, SiteEdit)>,
     /// With their names and hostnames, newest first.
     removed_routers: VecDeque<(String, Vec<String>, ChangeRecord)>,
     /// The URLs and addresses of servers that were drained when their provider withdrew them.
@@ -96,6 +106,11 @@ impl ChangeLog {
         self.record(ConfigObjectKind::TcpService, services, time);
         let middlewares = diff(&old.middlewares, &new.middlewares, |info| &*info.middleware);
         self.record(ConfigObjectKind::Middleware, middlewares, time);
+        let sites = std::mem::replace(&mut self.sites, SiteReader::active(state));
+        for edit in compare(&sites, &self.sites) {
+            self.site_edits.push_front((time, edit));
+        }
+        self.site_edits.truncate(SITE_EDITS_MAX);
         self.generation = state.generation;
         let delivered = state.updates.iter().filter(|update| !update.is_partial);
         self.providers = delivered.map(|update| Arc::clone(&update.provider)).collect();
@@ -121,7 +136,21 @@ impl ChangeLog {
             name: name.clone(),
             change: record.verb,
             source: source.clone(),
+            headline: self.headline(state, site, record.time),
         })
+    }
+
+    /// Names a site by the hostname whose status or alert this is.
+    fn headline(&self, state: &ControlPlaneState, site: &Site, time: SystemTime) -> Option<String> {
+        let routers = site.routers.iter().map(|it| state.locator.configured_name(&it.name));
+        let routers = HashSet::<&str>::from_iter(routers.filter_map(|it| it.strip_suffix("@file")));
+        let edits =
+            self.site_edits.iter().filter(|it| it.0 == time && routers.contains(&*it.1.router));
+        let clauses = Vec::from_iter(edits.flat_map(|(_, edit)| {
+            let name = edit.address.with_hostname(&site.hostname);
+            edit.phrases.iter().map(move |phrase| format!("{phrase} {name}"))
+        }));
+        (!clauses.is_empty()).then(|| clauses.join("; "))
     }
 
     /// Returns when a router, or an object that it uses, last changed.
@@ -274,4 +303,5 @@ fn has_tcp_servers(service: &TcpService) -> bool {
 }
 
 const REMOVED_ROUTERS_MAX: usize = 256;
+const SITE_EDITS_MAX: usize = 1024;
 const DRAINED_SERVERS_MAX: usize = 256;

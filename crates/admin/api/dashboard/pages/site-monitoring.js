@@ -10,7 +10,7 @@ import { mark, nothing, prose, section } from "../parts.js";
 /**
  * @typedef {import("./sites.js").Site} Site
  * @typedef {{ path?: string, status?: number, useHealthCheck?: boolean }} CheckSettings
- * @typedef {{ time: string, kind: string, name: string, change: string, source: string }} SiteChange
+ * @typedef {{ time: string, kind: string, name: string, change: string, source: string, headline?: string }} SiteChange
  * @typedef {{ start: string, end?: string, durationSeconds: number, route?: string, cause: string }} Outage
  */
 
@@ -35,14 +35,13 @@ const describeAlerts = ({ hasDestination }) =>
   hasDestination ? "On" : "Not sent. Add a destination in Settings → Notifications, or in alerts.destinations.";
 
 /** @param {SiteChange} lastChange */
-const describeChange = ({ time, kind, name, change, source }) =>
+const describeChange = ({ time, kind, name, change, source, headline }) =>
   h(
     "span",
     {},
     h("time", { datetime: time }, moment(new Date(time))),
-    `: ${kind} `,
-    h("code", {}, name),
-    ` was ${change} (${source})`,
+    headline ? `: ${headline}` : [`: ${kind} `, h("code", {}, name), ` was ${change}`],
+    ` (${source})`,
   );
 
 /** @param {Site} site */

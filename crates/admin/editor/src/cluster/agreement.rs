@@ -176,7 +176,8 @@ impl Editor {
         durability.defer_not_durable(self.record_lost_access_control(cluster, changes))?;
         let replacements: Vec<_> =
             changes.iter().map(|change| change.replacement.clone()).collect();
-        let mut entry = self.history.new_entry(SUMMARY.to_owned(), &replacements)?;
+        let mut entry =
+            self.history.new_entry(SUMMARY.to_owned(), &replacements, &self.current_state())?;
         let mut draft = cluster.repository.draft();
         let mut edits: BTreeMap<bool, Edit> = BTreeMap::new();
         let mut records = Vec::new();

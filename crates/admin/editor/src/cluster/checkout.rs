@@ -167,7 +167,7 @@ impl Editor {
             let winner = lost.map_or(edit, |lost| &lost.winner);
             let summary = format!("{winner} replaced the version of {}", cluster.node_name());
             tracing::warn!(file, "{summary}; the history has that version");
-            let entry = self.history.new_entry(summary, &discarded)?;
+            let entry = self.history.new_entry(summary, &discarded, &self.current_state())?;
             Durability::default().defer_not_durable(self.history.add(&entry, settings.history))?;
         }
         self.write_files(

@@ -1,19 +1,42 @@
-//! Names what a change did to which objects. It has no values, which may be secret.
+//! Names what a change did to which sites and objects. It has no values, which may be secret.
 
 use std::collections::BTreeSet;
 
+use config::decode_dynamic::ConfigObjectKind;
+use control::ControlPlaneState;
 use serde_json::Value;
 
-use super::ChangedFile;
+use super::{ChangedFile, site_edits};
 use crate::config_dir::FileReplacement;
-use crate::drafts::try_content_to_json;
+use crate::drafts::{object_kind, try_content_to_json};
 
-/// Describes new contents: ``added router `shop`; changed service `shop` (loadBalancer.servers)``.
-pub(super) fn from_replacements(replacements: &[FileReplacement]) -> String {
-    let changed = replacements.iter().filter(|it| it.changes_content());
-    join(changed.flat_map(|it| {
-        describe_file(&it.target.name, &String::from_utf8_lossy(&it.old_content), &it.new_content)
-    }))
+/// Two accounts of one change.
+pub(crate) struct Description {
+    /// `added a password to shop.example.org`. It names the objects that belong to no site.
+    pub(crate) headline: String,
+    /// ``added middleware `shop-login`; changed router `shop` (middlewares)``.
+    pub(crate) objects: String,
+}
+
+impl Description {
+    pub(crate) fn new(state: &ControlPlaneState, replacements: &[FileReplacement]) -> Self {
+        let changed = Vec::from_iter(replacements.iter().filter(|it| it.changes_content()));
+        let changes = Vec::from_iter(changed.iter().flat_map(|it| {
+            let old = String::from_utf8_lossy(&it.old_content);
+            describe_file(&it.target.name, &old, &it.new_content)
+        }));
+        let edits = site_edits::find(state, &changed);
+        let is_covered = |id: &ObjectId| edits.iter().any(|edit| edit.objects.contains(id));
+        let others = changes.iter().filter(|(_, id)| !id.as_ref().is_some_and(is_covered));
+        let sites = edits
+            .iter()
+            .flat_map(|edit| edit.phrases.iter().map(|phrase| (*phrase, edit.address.to_string())));
+        let parts = [join(sites), join(others.map(|(clause, _)| clause.clone()))];
+        Self {
+            headline: Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join("; "),
+            objects: join(changes.into_iter().map(|(clause, _)| clause)),
+        }
+    }
 }
 
 /// Describes an entry that was stored without a description.
@@ -27,8 +50,9 @@ pub(super) fn from_paths(files: &[ChangedFile]) -> String {
 
 /// A verb and its object.
 type Clause = (&'static str, String);
+type ObjectId = (ConfigObjectKind, String);
 
-fn describe_file(file: &str, old: &str, new: &str) -> Vec<Clause> {
+fn describe_file(file: &str, old: &str, new: &str) -> Vec<(Clause, Option<ObjectId>)> {
     let mut clauses = Vec::new();
     if let [Some(old), Some(new)] = &[old, new].map(|text| try_content_to_json(file, text)) {
         for (protocol, sections) in differences([old, new]) {
@@ -37,21 +61,22 @@ fn describe_file(file: &str, old: &str, new: &str) -> Vec<Clause> {
             sections.sort_by_key(|it| it.0 != "routers");
             for (section, objects) in sections {
                 if section.eq_ignore_ascii_case("certificates") {
-                    clauses.push(("changed", "the custom certificates".to_owned()));
+                    clauses.push((("changed", "the custom certificates".to_owned()), None));
                 }
                 let Some(noun) = noun(protocol, section) else { continue };
                 clauses.extend(differences(objects).into_iter().map(|(name, versions)| {
-                    match versions {
+                    let clause = match versions {
                         [Value::Null, _] => ("added", format!("{noun} `{name}`")),
                         [_, Value::Null] => ("removed", format!("{noun} `{name}`")),
                         _ => ("changed", format!("{noun} `{name}`{}", changed_options(versions))),
-                    }
+                    };
+                    (clause, object_kind(protocol, section).map(|kind| (kind, name.to_owned())))
                 }));
             }
         }
     }
     if clauses.is_empty() {
-        clauses.push(("changed", format!("the text of `{file}`")));
+        clauses.push((("changed", format!("the text of `{file}`")), None));
     }
     clauses
 }
@@ -121,7 +146,7 @@ mod tests {
     #[test]
     fn a_description_names_objects_and_options_but_no_values() {
         let check = |old: &str, new: &str, expected: &str| {
-            assert_eq!(join(describe_file("a.yml", old, new).into_iter()), expected);
+            assert_eq!(join(describe_file("a.yml", old, new).into_iter().map(|it| it.0)), expected);
         };
         let login = "http: {middlewares: {a.b: {basicAuth: {users: ['kim:one']}}}}";
         check("", login, "added middleware `a.b`");

@@ -13,6 +13,14 @@ pub struct SiteAddress {
 }
 
 impl SiteAddress {
+    /// Names the site by one of its hostnames.
+    pub fn with_hostname(&self, hostname: &str) -> String {
+        match (hostname, self.path.as_str()) {
+            ("*", "") => "the default site".to_owned(),
+            (_, path) => [hostname, path].concat(),
+        }
+    }
+
     /// Returns `None` if the rule has any other condition.
     pub(super) fn parse(rule: &str) -> Option<Self> {
         let mut hostnames = arguments(rule);
@@ -41,13 +49,10 @@ impl SiteAddress {
     }
 }
 
-/// Names the site for operators.
+/// Names the site by its first hostname.
 impl fmt::Display for SiteAddress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.hostnames.first().map_or("", String::as_str) {
-            "*" if self.path.is_empty() => formatter.write_str("the default site"),
-            hostname => write!(formatter, "{hostname}{}", self.path),
-        }
+        formatter.write_str(&self.with_hostname(self.hostnames.first().map_or("", String::as_str)))
     }
 }
 

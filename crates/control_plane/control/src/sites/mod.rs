@@ -4,8 +4,10 @@
 //! on the role of each router, so that a site which is not understood loses none.
 
 mod address;
+mod changes;
 mod features;
 mod reader;
+mod references;
 pub(crate) mod roles;
 
 use std::collections::BTreeMap;
@@ -13,6 +15,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 pub use self::address::SiteAddress;
+pub use self::changes::{SiteEdit, compare};
 pub use self::features::SiteFeature;
 pub use self::reader::SiteReader;
 pub use self::roles::{description_marks, is_marked_monitored, is_staging_router};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use config::decode_dynamic::{RejectedObject, WrittenAccess};
+use config::decode_dynamic::{ConfigObjectKind, RejectedObject, WrittenAccess};
 use config::dynamic::{Configuration, HttpConfiguration, Middleware, Router, Service};
 use routing::compile::RuntimeStatus;
 use routing::qualify;
@@ -17,6 +17,8 @@ use crate::ControlPlaneState;
 #[derive(Default)]
 pub struct SiteReader {
     pub(super) http: HttpConfiguration,
+    /// The objects with errors, of which `http` has at most a part.
+    pub(super) rejected: Vec<(ConfigObjectKind, String)>,
     /// Has the middlewares of other files and providers.
     runtime: Arc<RuntimeStatus>,
     /// The children of each router, and the top-level routers that may be its paths. Sorted.
@@ -46,7 +48,8 @@ impl SiteReader {
                 members.entry(owner.to_owned()).or_default().push(name.clone());
             }
         }
-        Self { http: objects.http, runtime: Arc::clone(&state.runtime), members }
+        let rejected = rejected.iter().map(|it| (it.kind, it.name.clone())).collect();
+        Self { http: objects.http, rejected, runtime: Arc::clone(&state.runtime), members }
     }
 
     /// Reads the active files.

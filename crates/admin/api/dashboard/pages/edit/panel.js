@@ -86,7 +86,8 @@ export function panel({
     const lifted = findLifted(wanted ?? [], Boolean(lostGuards));
     mayLift = !lifted.length;
     const isSame = !answer.files.length;
-    put(summary, isSame ? idle : sentence(answer.summary));
+    const headline = answer.headline && h("b", { class: "headline" }, sentence(answer.headline));
+    put(summary, isSame ? idle : [headline, sentence(answer.summary)]);
     put(
       troubles,
       answer.certificates?.map(({ names, issuer, notAfter }) =>
