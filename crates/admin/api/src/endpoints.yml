@@ -413,6 +413,10 @@ endpoints:
   GET /api/edit/history:
     summary: List changes
     json: Vec<HistoryItem>
+  POST /api/edit/history/{id}/preview:
+    summary: Show what undoing a change would do
+    body: Empty
+    json: EditResult
   POST /api/edit/history/{id}/undo:
     summary: Undo a change
     body: UndoRequest
@@ -544,7 +548,7 @@ types:
     pem: String
     identity: String
   HashedUser: {user: String}
-  UndoRequest: {"confirmOpenApi?": bool}
+  UndoRequest: {"confirmOpenApi?": bool, "hashes?": [String]}
   EditorFile:
     file: String
     hash: Option<String>

@@ -10,18 +10,18 @@ use api_http::response::ApiResponse;
 use config::static_config::Editor as Settings;
 use config::{Diagnostic, Severity};
 use control::ControlPlaneState;
-use revisions::diff;
 use serde_json::Value;
 use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};
 
-use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
-use crate::drafts::{FileDrafts, changed_paths, precondition_error, redact_content};
+use crate::config_dir::{FileReplacement, sha256_hex};
+use crate::drafts::{IfMatchHashes, precondition_error, redact_content};
 use crate::edit_response::{build_response, findings_to_json};
 use crate::error::{Durability, EditorError};
-use crate::history::{ChangedFile, HistoryEntry};
+use crate::history::HistoryEntry;
 use crate::host_scope::{ChangeOrigin, HostScope};
 use crate::object_graph::ObjectGraph;
+use crate::undo::draft_undo;
 use crate::validate::{CallerRoute, ValidationReport};
 use crate::{
     Author, Editor, PENDING_COMMIT_KEY, active_files, cost_limits, editor_settings, format_rfc3339,
@@ -325,48 +325,10 @@ impl Editor {
         self: &Arc<Self>,
         entry: &HistoryEntry,
         author: &Author<'_>,
+        hashes: &IfMatchHashes,
         settings: &Settings,
     ) -> Result<Committed, EditorError> {
-        if author.hosts.is_some() && entry.who.as_deref() != author.name {
-            return Err(host_scope::scope_error("undo other users' changes"));
-        }
-        if entry.is_lost {
-            return Err(EditorError::undo_conflict(
-                "this change lost a conflict, and is not in effect",
-            ));
-        }
-        let config_dir = ConfigDir::new(&settings.folder)?;
-        let mut drafts = FileDrafts::default();
-        let mut created = Vec::new();
-        // An owner's choice also lists the files that only other nodes had to change.
-        let changed = entry.files.iter().filter(|it| it.before != it.after);
-        for ChangedFile { file, before, paths, hunks, .. } in changed {
-            let since = || {
-                EditorError::undo_conflict(format!(
-                    "the same lines of {file:?} were modified after change {}",
-                    entry.number
-                ))
-            };
-            if hunks.is_empty() {
-                return Err(EditorError::undo_conflict("this change is too large to undo"));
-            }
-            drafts.replace_content(file, &config_dir, |text| {
-                let today = text;
-                let text = diff::revert_hunks(today, hunks).ok_or_else(since)?;
-                // The same lines may now appear elsewhere in the file.
-                if !changed_paths(file, today, &text).is_subset(paths) {
-                    return Err(since());
-                }
-                if text.is_empty() && *before == sha256_hex(b"") {
-                    created.push(file.clone());
-                }
-                Ok(text)
-            })?;
-        }
-        let mut replacements = drafts.into_replacements();
-        for replacement in replacements.iter_mut().filter(|it| created.contains(&it.target.name)) {
-            replacement.new_content.clear();
-        }
+        let replacements = draft_undo(entry, author, hashes, settings)?;
         let mut taken_back = self.commit(replacements, author, settings)?;
         if entry.keep_before.is_some() {
             taken_back.durability.defer_not_durable(self.history.mark_resolved(entry))?;
@@ -413,7 +375,7 @@ impl Editor {
         let is_unconfirmed =
             || self.history.find(reference).is_ok_and(|it| it.keep_before.is_some());
         let result = self.change_latest(|| match is_unconfirmed() {
-            true => self.revert(&entry, &author, settings),
+            true => self.revert(&entry, &author, &IfMatchHashes::Any, settings),
             false => Err(EditorError::change_not_found(reference)),
         });
         match result {

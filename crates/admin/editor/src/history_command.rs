@@ -6,6 +6,7 @@ use api_http::response::ApiResponse;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::drafts::IfMatchHashes;
 use crate::error::EditorError;
 use crate::{Author, CallerRoute, Editor, editor_settings};
 
@@ -45,7 +46,7 @@ impl HistoryCommand {
                 discarded_contents: None,
                 allows_api_exposure: *confirm_open_api,
             };
-            editor.revert(&entry, &author, settings)
+            editor.revert(&entry, &author, &IfMatchHashes::Any, settings)
         })?;
         editor.finish_commit(committed, settings)
     }

@@ -11,7 +11,7 @@
 //! - Changes by hand in a cluster: `cluster/agreement.rs`, `cluster/restored_files.rs`
 //! - Merging users: `accounts/user_records.rs`, `accounts/account.rs`; first run: `first_run.rs`
 //! - The Settings page and the backup download: `settings_handlers.rs`
-//! - `ferrovia history`: `history_command.rs`
+//! - Undoing: `undo.rs`; `ferrovia history`: `history_command.rs`
 //! - The site form: `site_form.rs`, `upstream_certificate.rs`
 
 mod accounts;
@@ -44,6 +44,7 @@ mod redaction_cache;
 mod related_objects;
 mod settings_handlers;
 mod site_form;
+mod undo;
 mod upstream_certificate;
 mod validate;
 
@@ -179,7 +180,8 @@ impl Editor {
             }
         }
         let editor = Arc::clone(self);
-        let is_edit = matches!(path, "preview" | "apply" | "sync") || path.ends_with("/undo");
+        let is_edit = matches!(path, "preview" | "apply" | "sync")
+            || path.starts_with("history/") && !path.ends_with("/keep");
         let pool = match (is_change, is_edit) {
             (false, _) => &self.read_pool,
             _ if matches!(path, "backup" | "upstream-certificate")
@@ -319,6 +321,9 @@ impl Editor {
             ("POST", ["history", number, "undo"]) => {
                 self.undo_change(number, request, &principal_with_role(Role::Editor)?, settings)?
             }
+            ("POST", ["history", number, "preview"]) => {
+                self.preview_undo(number, request, &principal_with_role(Role::Editor)?, settings)?
+            }
             ("POST", ["history", number, "keep"]) => {
                 self.confirm_change(number, &principal_with_role(Role::Editor)?)?
             }
@@ -331,23 +336,6 @@ impl Editor {
             _ => return Ok(ApiResponse::not_found()),
         };
         Ok(ApiResponse::json(&answer))
-    }
-
-    fn undo_change(
-        self: &Arc<Self>,
-        number: &str,
-        request: &EditorRequest,
-        principal: &Principal,
-        settings: &Settings,
-    ) -> Result<Value, EditorError> {
-        let committed = self.change_latest(|| {
-            let entry = self.history.find(number)?;
-            let mut author = Author::new(principal, request, Some(&entry));
-            let body: Value = accounts::parse_body(request).unwrap_or_default();
-            author.allows_api_exposure = principal.has_confirmed(body["confirmOpenApi"].as_bool());
-            self.revert(&entry, &author, settings)
-        })?;
-        self.finish_commit(committed, settings)
     }
 
     fn confirm_change(&self, number: &str, principal: &Principal) -> Result<Value, EditorError> {

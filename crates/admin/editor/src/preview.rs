@@ -30,12 +30,22 @@ impl Editor {
         let edit = EditRequest::parse(request, principal)?;
         let (drafts, draft_result) = self.build_drafts(&edit, request, principal, settings)?;
         draft_result?;
-        let files = drafts.into_files();
+        let mut outcome =
+            self.preview_files(&drafts.into_files(), &Author::new(principal, request, None))?;
+        if !edit.certificates.is_empty() {
+            outcome["certificates"] = edit.certificates.into();
+        }
+        Ok(outcome)
+    }
+
+    pub(super) fn preview_files(
+        &self,
+        files: &[DraftedFile],
+        author: &Author<'_>,
+    ) -> Result<Value, EditorError> {
         let replacements: Vec<_> = files.iter().map(|it| it.replacement.clone()).collect();
         let excerpts: Vec<_> = files.iter().map(excerpt).collect();
-        let (author, extent) =
-            (Author::new(principal, request, None), ValidationExtent::Related(&excerpts));
-        let change = self.validate(&replacements, &author, extent)?;
+        let change = self.validate(&replacements, author, ValidationExtent::Related(&excerpts))?;
         let (report, upstreams) = change.map(|it| (it.report, it.new_upstreams)).unzip();
         let views = files.iter().map(|it| {
             (&it.replacement, sha256_hex(&it.replacement.old_content), redacted_text(it))
@@ -47,13 +57,10 @@ impl Editor {
                 Description::new(&self.current_state(), &excerpts).headline.into();
         }
         // As with the certificate test, an editor limited by `hosts` may not probe the network.
-        let upstreams = upstreams.filter(|_| principal.hosts.is_none()).unwrap_or_default();
+        let upstreams = upstreams.filter(|_| author.hosts.is_none()).unwrap_or_default();
         let refusing = self.runtime.block_on(new_upstreams::refusing(&upstreams));
         if !refusing.is_empty() {
             outcome["refusingUpstreams"] = refusing.into();
-        }
-        if !edit.certificates.is_empty() {
-            outcome["certificates"] = edit.certificates.into();
         }
         if let Some(report) = report.as_ref().filter(|it| !it.api_exposing_routers.is_empty()) {
             outcome["opensApi"] = json!(report.api_exposing_routers);

@@ -132,7 +132,7 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/edit/form.js" "pages/edit/history.js" "pages/edit/keep.js" "pages/edit/labels.js"
     "pages/edit/lines.js" "pages/edit/link.js" "pages/edit/login.js" "pages/edit/object.js"
     "pages/edit/panel.js" "pages/edit/users.js" "pages/edit/yaml.js"
-    "pages/edit/cluster.js" "pages/edit/missing.js"
+    "pages/edit/cluster.js" "pages/edit/missing.js" "pages/edit/undo.js"
 ];
 /// Path prefix of the editor's assets.
 const EDITOR_PATH_PREFIX: &str = "/pages/edit/";

@@ -16,6 +16,7 @@ import * as login from "./login.js";
 import * as object from "./object.js";
 import * as settings from "./settings/page.js";
 import * as site from "./site/page.js";
+import * as undo from "./undo.js";
 
 const TABS = [
   ["", "New site", site.show],
@@ -64,6 +65,7 @@ export async function show({ main, segments: [area, ...path], query, signal }) {
   if (first === "users") return location.replace(page(["settings"]));
   if (isObject(path)) return path.length > 2 ? object.show(context) : create.show(context);
   if (first === "sites" && kind) return site.show(context);
+  if (first === "history" && kind) return undo.show(context);
   if (first === "tls" && kind === "certificates") return certificates.show(context);
   const tabs = tabsFor(person);
   const tab = first ? tabs.find(([sign]) => sign === first) : tabs[0];

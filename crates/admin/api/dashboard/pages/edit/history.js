@@ -3,11 +3,9 @@
 import { keep } from "../../api.js";
 import { collection, h, put, write } from "../../dom.js";
 import { moment } from "../../format.js";
-import { failure, nothing } from "../../parts.js";
+import { failure, nothing, page } from "../../parts.js";
 import { ask, call } from "./calls.js";
-import { countDown } from "./keep.js";
 import { lines } from "./lines.js";
-import { openApiWarning } from "./open-api.js";
 import { sentence } from "./panel.js";
 
 const SHOWN_MAX = 200;
@@ -42,25 +40,20 @@ export function show({ main, signal, person }) {
 function row(entry, person, changed) {
   const { number, time, who, from, summary, description, files, lines: text, undoes } = entry;
   const trouble = h("div", { class: "bad", role: "alert" });
-  let confirmOpenApi = false;
-  const act = (path) => async (event) => {
-    const button = event.currentTarget;
-    button.disabled = true;
+  const confirm = async () => {
+    hold.disabled = true;
     write(trouble, "");
     try {
-      const answer = await call(["history", entry.id ?? number, path], { confirmOpenApi });
-      if (path === "undo" && answer.keepBefore) countDown(answer);
+      await call(["history", entry.id ?? number, "keep"], {});
       await changed();
     } catch (problem) {
-      const routers = problem.answer?.opensApi;
-      const confirm = (isConfirmed) => (confirmOpenApi = isConfirmed);
-      put(trouble, routers ? openApiWarning(routers, confirm) : sentence(problem.message));
+      put(trouble, sentence(problem.message));
     }
-    confirmOpenApi = false;
-    button.disabled = false;
+    hold.disabled = false;
   };
-  const back = h("button", { type: "button", class: "button", click: act("undo") }, "Undo");
-  const hold = h("button", { type: "button", class: "button main", click: act("keep") }, "Confirm");
+  const href = page(["editor", "history", entry.id ?? number]);
+  const back = h("a", { class: "button", href }, "Undo…");
+  const hold = h("button", { type: "button", class: "button main", click: confirm }, "Confirm");
   const state = h("span", { class: "muted" });
   const loss = h("p", { class: "bad" }, "Lost a conflict, not in effect");
   const names = files.map(({ file }) => file).join(", ");

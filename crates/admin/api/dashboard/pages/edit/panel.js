@@ -12,12 +12,16 @@ import { openApiWarning } from "./open-api.js";
 import { beginSave } from "./pending-save.js";
 
 const PAUSE_MS = 250;
+const EDIT_CALLS = {
+  preview: (body, signal) => call(["preview"], body, signal),
+  apply: (body, hashes) => call(["apply"], body, undefined, hashes),
+};
 
 /**
  * Makes a panel. `done` is told the answer when the change is made; `idle` stands there while there is
  * nothing to do, and `toLine` makes a button for a place in a text that is edited here. `update` takes
  * the changes, or a text that says what is missing. `verify` may throw to prevent saving.
- * `findLifted` returns the emptied options that need a confirmation.
+ * `findLifted` returns the emptied options that need a confirmation. `calls` preview and apply.
  */
 export function panel({
   signal,
@@ -29,6 +33,7 @@ export function panel({
   toLine,
   verify = async () => {},
   findLifted = liftedMiddlewareLimits,
+  calls = EDIT_CALLS,
 }) {
   const mayChange = person.role !== "viewer";
   if (!mayChange) idle = "You have read-only access.";
@@ -68,7 +73,7 @@ export function panel({
     const mine = ++turn;
     const changes = wanted;
     try {
-      const answer = await call(["preview"], { changes }, isSaving ? undefined : signal);
+      const answer = await calls.preview({ changes }, isSaving ? undefined : signal);
       if (mine === turn) tell(answer);
       return mine === turn ? answer : null;
     } catch (problem) {
@@ -168,7 +173,7 @@ export function panel({
     try {
       await verify();
       const hashes = shown.files.map(({ hash }) => hash);
-      return await call(["apply"], { changes, confirmOpenApi }, undefined, hashes);
+      return await calls.apply({ changes, confirmOpenApi }, hashes);
     } catch (problem) {
       if (problem.answer?.reason !== "changed") return refuse(problem);
       await look();
@@ -246,7 +251,7 @@ function findings(all = [], toLine = null) {
 
 /** Sentences of the API begin small and have no full stop; what stands between ` is code. */
 export function sentence(text) {
-  const whole = /[.!?]$/.test(text) ? text : `${text}.`;
+  const whole = /[.!?…]$/.test(text) ? text : `${text}.`;
   return whole
     .replace(/^[a-z]/, (letter) => letter.toUpperCase())
     .split(/(`[^`]+`)/)

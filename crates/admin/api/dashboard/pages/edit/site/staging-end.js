@@ -1,9 +1,13 @@
 // @ts-check
 // Promote and Go back: saves the site form with staging turned off.
 
-import { h } from "../../../dom.js";
-import { page } from "../../../parts.js";
+import { act } from "../../../actions.js";
+import { get } from "../../../api.js";
+import { h, put } from "../../../dom.js";
+import { page, prose } from "../../../parts.js";
+import { isProblem } from "../../../status.js";
 import { panel } from "../panel.js";
+import { fullName } from "./catalog.js";
 import { checkCurrent } from "./conflicts.js";
 import { Draft } from "./draft.js";
 import { InputError } from "./hostnames.js";
@@ -21,7 +25,8 @@ export async function stagingEndForm(context, promotes) {
   const values = { ...initial, staging: "", promote: promotes ? "on" : "" };
   const draft = new Draft({ ...context, signal: new AbortController().signal }, initial, values);
   await planSite(draft);
-  const href = page(["sites", ...(draft.address?.hosts.slice(0, 1) ?? [])]);
+  const hostname = draft.address?.hosts[0];
+  const href = page(["sites", ...(hostname ? [hostname] : [])]);
   const outcome = panel({
     ...context,
     label: promotes ? "Promote" : "Go back",
@@ -30,7 +35,21 @@ export async function stagingEndForm(context, promotes) {
     verify: () => checkCurrent(draft),
     done: () => (location.hash = href),
   });
-  outcome.update(draft.changes);
+  const warning = h("div", { class: "outcome" });
+  const plan = () => outcome.update(draft.changes);
+  if (promotes) {
+    outcome.update("Checking staging…");
+    stagingProblem(context.site.staging.target, hostname, context.signal).then((problem) => {
+      if (!problem) return plan();
+      const change = () => (box.checked ? plan() : outcome.update("Confirm the warning to promote."));
+      const box = h("input", { type: "checkbox", name: "confirm-failing", change });
+      const title = h("b", {}, "Staging is failing");
+      const confirmation = h("label", { class: "check" }, box, "Send all users to it anyway");
+      const parts = [title, h("p", {}, prose(problem)), confirmation];
+      put(warning, h("div", { class: "notice", role: "alert" }, parts));
+      change();
+    });
+  } else plan();
   /** @param {Event} event */
   const submit = (event) => {
     event.preventDefault();
@@ -48,8 +67,28 @@ export async function stagingEndForm(context, promotes) {
       { class: "sheet" },
       h("h2", {}, promotes ? "Promote staging?" : "Go back to production?"),
       h("p", {}, effect),
+      warning,
       h("p", { class: "muted" }, "You can undo this in the edit history."),
     ),
     outcome.node,
   );
+}
+
+/**
+ * Returns why a service is failing, if it is.
+ * @param {string} service
+ * @param {string | undefined} hostname
+ * @param {AbortSignal} signal
+ * @returns {Promise<string | undefined>}
+ */
+async function stagingProblem(service, hostname, signal) {
+  // Staging may have had no request yet. If the check is refused, the last known status remains.
+  if (hostname) await act(["sites", hostname, "check"], {}, signal).catch(() => {});
+  try {
+    const [found] = await get(["status", "services"], { name: fullName(service) }, signal);
+    if (!found) return `The service \`${service}\` does not exist.`;
+    return isProblem(found.status) ? found.status.cause : undefined;
+  } catch (problem) {
+    return `Its status is unknown: ${/** @type {Error} */ (problem).message}`;
+  }
 }
