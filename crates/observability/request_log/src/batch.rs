@@ -58,6 +58,8 @@ pub struct RouteNames {
 pub struct UpstreamCall {
     pub started_at: Instant,
     pub duration: Duration,
+    /// The time to the response head. In this form it fits the struct's padding.
+    pub(crate) head_micros: u32,
     pub status: u16,
 }
 
@@ -126,6 +128,7 @@ impl Batch {
             upstream: record.origin.as_ref().map(|it| UpstreamCall {
                 started_at: it.started_at,
                 duration: it.duration,
+                head_micros: it.head_duration.as_micros().try_into().unwrap_or(u32::MAX),
                 status: it.status.as_u16(),
             }),
             client_ip: client.address.ip(),

@@ -12,6 +12,7 @@ use util::url::{UrlParts, split_host_port};
 use crate::batch::{LoggedRequest, Note};
 use crate::log::LogSnapshot;
 use crate::redaction::ELLIPSIS;
+use crate::timings::{ID, group_ids};
 
 /// The conditions of a search. A request must meet all that are set.
 #[derive(Debug, Default)]
@@ -21,7 +22,7 @@ pub struct RequestFilter {
     pub status: Option<StatusFilter>,
     pub client_ip_range: Option<IpRange>,
     pub request_id: Option<String>,
-    /// A part of the masked path.
+    /// A part of the masked path, in which `{id}` stands for any ID.
     pub path: Option<String>,
     pub entry_point: Option<String>,
     pub router: Option<String>,
@@ -70,10 +71,11 @@ impl<'a> Search<'a> {
             let has_path = |part: &str| {
                 // Masking is slow, and most paths fail without it.
                 let path = request.unmasked_path();
-                part.split(ELLIPSIS).all(|piece| path.contains(piece))
-                    && *known_paths
-                        .entry(path)
-                        .or_insert_with(|| request.masked_path().contains(part))
+                part.split(ELLIPSIS).flat_map(|it| it.split(ID)).all(|piece| path.contains(piece))
+                    && *known_paths.entry(path).or_insert_with(|| {
+                        let masked = request.masked_path();
+                        masked.contains(part) || group_ids(&masked).contains(part)
+                    })
             };
             if filter.matches_public_fields(&request)
                 && filter.client_ip_range.is_none_or(has_client)

@@ -17,15 +17,19 @@ pub struct Timing {
     pub error_count: usize,
     pub total: Duration,
     pub longest: Duration,
+    /// The median time that upstreams took for the response head, in the last minutes of the
+    /// search. Unlike the durations, it does not count a stream or download as slow.
+    pub median_head: Option<Duration>,
 }
 
 impl<'a> Search<'a> {
-    /// Groups by hostname and masked path.
+    /// Groups by hostname and masked path, with [`ID`] for its numbers.
     pub fn path_timings(&self) -> Vec<((Cow<'a, str>, String), Timing)> {
         let mut masked = HashMap::default();
         self.timings(|request| {
-            let path =
-                masked.entry(request.unmasked_path()).or_insert_with(|| request.masked_path());
+            let path = masked
+                .entry(request.unmasked_path())
+                .or_insert_with(|| group_ids(&request.masked_path()));
             (!path.is_empty()).then(|| (request.hostname(), path.clone()))
         })
     }
@@ -39,16 +43,59 @@ impl<'a> Search<'a> {
         &self,
         mut key: impl FnMut(&LoggedRequest<'a>) -> Option<K>,
     ) -> Vec<(K, Timing)> {
-        let mut groups = HashMap::<K, Timing>::default();
+        let mut groups = HashMap::<K, (Timing, Vec<u32>)>::default();
+        let recent_from = self.matches.first().and_then(|(ended, _)| ended.checked_sub(RECENT));
         // A WebSocket that stays open is not slow.
         for request in self.matches_in_common_window().filter(|it| it.entry.status != 101) {
             let Some(key) = key(request) else { continue };
-            let timing = groups.entry(key).or_default();
+            let (timing, heads) = groups.entry(key).or_default();
+            let is_recent = Some(request.entry.ended_at()) >= recent_from;
+            heads.extend(
+                request.entry.upstream.as_ref().filter(|_| is_recent).map(|it| it.head_micros),
+            );
             timing.count += 1;
             timing.error_count += usize::from(request.entry.status >= 500);
             timing.total += request.entry.duration;
             timing.longest = timing.longest.max(request.entry.duration);
         }
-        Vec::from_iter(groups)
+        let finish = |(key, (timing, mut heads)): (K, (Timing, Vec<u32>))| {
+            heads.sort_unstable();
+            // Of two requests, the faster counts, so that one long poll decides nothing.
+            let median = heads.get(heads.len().saturating_sub(1) / 2);
+            let median_head = median.map(|micros| Duration::from_micros((*micros).into()));
+            (key, Timing { median_head, ..timing })
+        };
+        groups.into_iter().map(finish).collect()
+    }
+}
+
+/// Replaces each segment that is a number, a hash or a UUID, and keeps its extension.
+pub(crate) fn group_ids(path: &str) -> String {
+    let group = |segment: &str| {
+        let (stem, extension) = segment.split_at(segment.find('.').unwrap_or(segment.len()));
+        let is_hash = stem.len() >= HASH_LENGTH_MIN
+            && stem.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+        let is_id = stem.bytes().any(|byte| byte.is_ascii_digit())
+            && (is_hash || stem.bytes().all(|byte| byte.is_ascii_digit()));
+        [if is_id { ID } else { stem }, extension].concat()
+    };
+    Vec::from_iter(path.split('/').map(group)).join("/")
+}
+
+/// Stands for the IDs in a group of paths, and in a search for that group.
+pub(crate) const ID: &str = "{id}";
+const HASH_LENGTH_MIN: usize = 7;
+const RECENT: Duration = Duration::from_mins(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_hashes_are_grouped_but_names_are_not() {
+        assert_eq!(group_ids("/product/123/a1b2c3d-9f.jpg"), "/product/{id}/{id}.jpg");
+        for path in ["/", "/api/v2/2fa", "/decade-facade/.well-known", "/mp3/ü1"] {
+            assert_eq!(group_ids(path), path);
+        }
     }
 }

@@ -16,6 +16,7 @@ const CHANGES = [
 ];
 const TROUBLESHOOTING = [
   ["A site is down", "Its page names the cause and the fix.", "sites"],
+  ["A site is slow", "Its page ranks its servers and paths.", "sites"],
   ["A request failed", "Find it by host, path, status or request ID.", "requests"],
   ["The wrong site responds", "See which router takes a URL, and why.", "explain"],
   ["A change has no effect", "Look for configuration errors.", "diagnostics"],

@@ -15,8 +15,8 @@ import { figuresTable, loadServices } from "./site-services.js";
  */
 
 const SERVERS_MAX = 20;
-const TITLES = ["Requests", "Mean", "Longest"];
-const NOTE = { note: "Among the latest requests" };
+const TITLES = ["Requests", "First byte", "Longest"];
+const NOTE = { note: "Slowest first, by the median time to the first byte" };
 
 /**
  * @param {string} site
@@ -69,7 +69,9 @@ function serverTable(site, servers, timings) {
   const plain = (url) => serverName(url.replace(/\/\/[^/]*@/, "//"));
   /** @param {Server} server */
   const timingOf = ({ url }) => timings.find((one) => plain(one.server) === plain(url));
-  const sorted = servers.toSorted((one, other) => mean(timingOf(other)) - mean(timingOf(one)));
+  /** @param {Server} server */
+  const median = (server) => timingOf(server)?.medianHead ?? -1;
+  const sorted = servers.toSorted((one, other) => median(other) - median(one));
   const rows = sorted.slice(0, SERVERS_MAX).map((one) => {
     const server = plain(one.url);
     const name = h("a", { class: "server-name", href: slowest({ site, server }) }, server);
@@ -79,9 +81,6 @@ function serverTable(site, servers, timings) {
   });
   return figuresTable(["Server", ...TITLES], rows);
 }
-
-/** @param {Timing} [timing] */
-const mean = (timing) => (timing ? timing.total / timing.count : 0);
 
 /** @param {import("./requests/types.js").Filter} filter */
 const slowest = (filter) =>
@@ -95,5 +94,5 @@ function row(name, timing) {
   if (!timing) return [name, "–", "–", "–"];
   const errors = h("div", { class: "bad" }, `${share(timing.errors, timing.count)} 5xx`);
   const requests = [count(timing.count), timing.errors > 0 && errors];
-  return [name, requests, durationText(mean(timing)), durationText(timing.longest)];
+  return [name, requests, durationText(timing.medianHead ?? null), durationText(timing.longest)];
 }

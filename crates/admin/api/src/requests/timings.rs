@@ -1,9 +1,12 @@
 //! The slowest paths and servers of a search. Durations are milliseconds.
 
+use std::time::Duration;
+
 use request_log::Timing;
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct TimingView<K> {
     #[serde(flatten)]
     key: K,
@@ -13,19 +16,34 @@ pub(super) struct TimingView<K> {
     /// The sum of the durations.
     total: f64,
     longest: f64,
+    /// The median time that upstreams took for the response head, over the last five minutes of
+    /// the requests. For several nodes, the mean of their medians by `count`.
+    median_head: Option<f64>,
 }
 
 impl<K: Ord> TimingView<K> {
     pub(super) fn new(key: K, timing: &Timing) -> Self {
-        let [total, longest] = [timing.total, timing.longest].map(|it| it.as_micros() as f64 / 1e3);
-        Self { key, count: timing.count, errors: timing.error_count, total, longest }
+        let millis = |duration: Duration| duration.as_micros() as f64 / 1e3;
+        Self {
+            key,
+            count: timing.count,
+            errors: timing.error_count,
+            total: millis(timing.total),
+            longest: millis(timing.longest),
+            median_head: timing.median_head.map(millis),
+        }
     }
 
-    /// Adds up equal items, and keeps those with the highest mean.
+    /// Adds up equal items, and keeps the slowest. Those without a median follow, by their mean.
     pub(super) fn rank(items: &mut Vec<Self>, count_max: usize) {
         items.sort_by(|one, other| one.key.cmp(&other.key));
         items.dedup_by(|item, sum| {
             if item.key == sum.key {
+                let share = item.count as f64 / (item.count as f64 + sum.count as f64).max(1.0);
+                sum.median_head = match (sum.median_head, item.median_head) {
+                    (Some(one), Some(other)) => Some(one + (other - one) * share),
+                    (one, other) => one.or(other),
+                };
                 sum.count = sum.count.saturating_add(item.count);
                 sum.errors = sum.errors.saturating_add(item.errors);
                 sum.total += item.total;
@@ -34,7 +52,10 @@ impl<K: Ord> TimingView<K> {
             item.key == sum.key
         });
         let mean = |item: &Self| item.total / item.count.max(1) as f64;
-        items.sort_by(|one, other| mean(other).total_cmp(&mean(one)));
+        let median = |item: &Self| item.median_head.unwrap_or(-1.0);
+        items.sort_by(|one, other| {
+            median(other).total_cmp(&median(one)).then(mean(other).total_cmp(&mean(one)))
+        });
         items.truncate(count_max);
     }
 }

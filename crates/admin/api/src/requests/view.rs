@@ -38,7 +38,7 @@ pub(super) struct SearchSummary {
     /// `null` if the reader may not see clients.
     pub(super) top_clients: Option<TopListView<ClientKey>>,
     pub(super) top_errors: TopListView<ErrorKey>,
-    /// By mean duration; `null` if the reader may not see paths.
+    /// Slowest first; `null` if the reader may not see paths.
     pub(super) slowest_paths: Option<Vec<TimingView<PathKey>>>,
     #[serde(default)]
     pub(super) slowest_servers: Vec<TimingView<ServerKey>>,

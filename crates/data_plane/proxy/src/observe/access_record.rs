@@ -134,11 +134,13 @@ impl UpstreamTimer {
         pending_body: OriginBodyProgress,
     ) {
         let is_complete = matches!(pending_body, OriginBodyProgress::Nothing);
+        let head_duration = self.started_at.elapsed();
         let keeps_headers = record.interest.is_some_and(|interest| interest.origin_headers);
         record.origin = Some(OriginResponseRecord {
             is_unreported_call: record.route.server.is_some(),
             started_at: self.started_at,
-            duration: if is_complete { self.started_at.elapsed() } else { Duration::ZERO },
+            head_duration,
+            duration: if is_complete { head_duration } else { Duration::ZERO },
             status: response.status,
             content_length,
             body_bytes: response.body.length().unwrap_or_default(),

@@ -150,6 +150,8 @@ pub struct OriginResponseRecord {
     pub is_unreported_call: bool,
     /// When the server was selected.
     pub started_at: Instant,
+    /// Time until the head of its response was received.
+    pub head_duration: Duration,
     /// Time until the last byte of its response was received.
     pub duration: Duration,
     pub status: StatusCode,

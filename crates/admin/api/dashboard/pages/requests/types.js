@@ -20,7 +20,8 @@
  *   count: number, site?: string, path?: string, client?: string, status?: number, reason?: ?string,
  * }} TopItem Its fields other than `count` are also filters.
  * @typedef {{ counted: number, since: ?string, items: TopItem[] }} TopList
- * @typedef {{ count: number, errors: number, total: number, longest: number }} Timing
+ * @typedef {{ count: number, errors: number, total: number, longest: number,
+ *   medianHead?: ?number }} Timing
  * @typedef {{
  *   started: string, dropped: number, matched: number, requests: LoggedRequest[],
  *   topPaths: ?TopList, topClients: ?TopList, topErrors: TopList, inFlight?: InFlightRequest[],
