@@ -7,7 +7,7 @@ use config::dynamic::Router;
 use http::header::{CONTENT_TYPE, HeaderName};
 use proxy::EntryPointSettings;
 use routing::Route;
-use routing::compile::{ObjectStatus, RouterInfo, effective_priority};
+use routing::compile::{CompileError, ObjectStatus, RouterInfo, effective_priority};
 use routing::rule::{RequestView, Rule, RuleSyntax};
 use telemetry::ReasonCode;
 
@@ -129,7 +129,7 @@ impl HintContext<'_> {
                 }
             }
             None => {
-                let errors = info.errors.iter().map(|error| error.message.as_str());
+                let errors = info.errors.iter().map(CompileError::plain_message);
                 let errors = errors.collect::<Vec<_>>().join("; ");
                 self.router_hint(name, format!("{what}: {errors}"))
             }

@@ -14,7 +14,7 @@ use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Configuration;
 use config::{Diagnostic, Severity};
 use provider_api::MergedProviderConfig;
-use routing::compile::ObjectStatus;
+use routing::compile::{CompileError, ObjectStatus};
 use routing::provider_of;
 use serde::{Deserialize, Serialize};
 use tls::DiagnosticSubject;
@@ -188,7 +188,7 @@ fn routers_without_users(state: &ControlPlaneState) -> BTreeMap<&str, String> {
 }
 
 fn describe_build_failure(router: &RouterSummary<'_>) -> String {
-    let causes: Vec<&str> = router.errors.iter().map(|error| &*error.message).collect();
+    let causes = Vec::from_iter(router.errors.iter().map(CompileError::plain_message));
     let cause = if causes.is_empty() { "its provider rejects it" } else { &causes.join("; ") };
     format!("{} {:?}: {cause}", router.kind, router.name)
 }

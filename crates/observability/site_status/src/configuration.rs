@@ -91,7 +91,7 @@ fn evaluate(
     // A finding has the location and a suggestion, which Traefik's error text lacks.
     finding
         .map(|finding| diagnostic_verdict(state, finding))
-        .or_else(|| Some(Verdict::new(state, CODE, to_sentence(&errors.first()?.message))))
+        .or_else(|| Some(Verdict::new(state, CODE, to_sentence(&errors.first()?.plain_message()))))
 }
 
 fn diagnostic_verdict(state: State, finding: &Diagnostic) -> Verdict {

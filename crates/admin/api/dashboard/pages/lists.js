@@ -84,7 +84,7 @@ const subject = (kind, protocol, below) => ({
     h(
       "div",
       { class: "below" },
-      item.error?.length ? h("span", { class: "bad" }, item.error[0]) : below(item),
+      item.error?.length ? h("span", { class: "bad" }, item.health?.cause ?? item.error[0]) : below(item),
     ),
     !item.error?.length && isProblem(item.health)
       ? h(

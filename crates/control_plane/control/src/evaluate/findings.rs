@@ -298,9 +298,9 @@ impl Collector<'_> {
         let is_kept = errors.last().is_some_and(is_last_good_note);
         for error in errors.iter().filter(|error| !is_last_good_note(error)) {
             let mut diagnostic = if status == ObjectStatus::Disabled || is_kept {
-                Diagnostic::error(error.code, &error.message)
+                Diagnostic::error(error.code, error.plain_message())
             } else {
-                Diagnostic::warning(error.code, &error.message)
+                Diagnostic::warning(error.code, error.plain_message())
             };
             let place = self.locations.find(configured, &self.field_path(configured, error));
             diagnostic = diagnostic

@@ -1,6 +1,6 @@
 //! What a node fails to serve of the configuration that it has received.
 
-use routing::compile::{ObjectStatus, RuntimeStatus};
+use routing::compile::{CompileError, ObjectStatus, RuntimeStatus};
 use routing::{provider_of, split_name};
 
 use crate::aggregate::INTERNAL_PROVIDER;
@@ -26,7 +26,7 @@ pub(crate) fn describe(remotes: &[ExportedProviderConfig], runtime: &RuntimeStat
     let routers = RouterSummary::iter_all(runtime);
     let routers = routers.filter(|it| it.status == ObjectStatus::Disabled && is_rejected(it));
     let routers = routers.map(|it| {
-        let cause = it.errors.first().map_or("", |error| error.message.as_str());
+        let cause = it.errors.first().map(CompileError::plain_message).unwrap_or_default();
         format!("{} {}: {cause}", it.kind, it.name)
     });
     let undecoded = remotes.iter().flat_map(|it| &it.diagnostics);

@@ -19,6 +19,7 @@ mod middleware_context;
 mod middlewares;
 mod nesting_limits;
 mod nginx_service;
+mod plain_message;
 mod protection;
 mod remaining_router_errors;
 mod route_settings;
