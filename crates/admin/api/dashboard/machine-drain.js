@@ -33,6 +33,9 @@ const DEADLINES = [
   ["1h", "1 hour"],
   ["0s", "Now"],
 ];
+/** Explains the two buttons of a server. */
+export const DRAIN_NOTE =
+  "Drain takes a server out of one service. Drain machine takes its host out of all, and shows when a reboot is safe.";
 const HOST = /^(?:[\w+]+:\/\/)?(?:[^/]*@)?(\[[^\]]+\]|[\w.-]+)(?::\d+)?(?:[/?]|$)/;
 
 /**

@@ -7,6 +7,7 @@ import { count, exactTime } from "./format.js";
 import { showNodeBar } from "./node-bar.js";
 import { heading, icon, nothing, page } from "./parts.js";
 import * as search from "./search.js";
+import * as addressLists from "./pages/address-lists.js";
 import * as certificates from "./pages/certificates.js";
 import * as changesPage from "./pages/changes.js";
 import * as explain from "./pages/explain.js";
@@ -53,6 +54,7 @@ function find(segments) {
     changes: changesPage.show,
     help: help.show,
   };
+  if (first === "address-lists") return [addressLists.show, "middlewares"];
   if (first === "settings") return [showEditor, first];
   if (first === "editor") return [showEditor, kind === "sites" ? kind : "edit"];
   if (first === "sites" && segments.length <= 2) return [sites.show, first];

@@ -30,6 +30,9 @@ endpoints:
   GET /api/diagnostics/{code}:
     summary: Explain a finding code
     json: FindingHelpView
+  GET /api/address-lists:
+    summary: List the address lists of this node
+    json: Vec<AddressListStatus>
   POST /api/explain:
     summary: Trace how a request is routed
     body: ExplainRequest

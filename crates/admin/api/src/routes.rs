@@ -17,6 +17,7 @@ pub(crate) enum ApiRoute<'a> {
     OpenApi,
     SupportDump,
     Diagnostics,
+    AddressLists,
     /// Documentation of a finding code.
     Explanation(&'a str),
     /// Dry-run routing of a request.
@@ -123,6 +124,7 @@ impl<'a> ApiRoute<'a> {
             ["support-dump"] => Self::SupportDump,
             ["diagnostics"] => Self::Diagnostics,
             ["diagnostics", code] => Self::Explanation(code),
+            ["address-lists"] => Self::AddressLists,
             ["explain"] => Self::Explain,
             ["machines"] => Self::Machines(None),
             ["machines", name] => Self::Machines(Some(decode_name(name)?)),

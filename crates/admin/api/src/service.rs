@@ -331,6 +331,7 @@ impl StateHandlers {
                 || not_found_response("code", code),
                 |explanation| ApiResponse::json(&explanation),
             ),
+            ApiRoute::AddressLists => ApiResponse::json(&state.address_lists.statuses()),
             ApiRoute::Journal => page_response(self.journal.list(&list_query), |view| view),
             ApiRoute::Notifications => self.get_notifications(),
             ApiRoute::SiteOutages(name) => self.get_outages(&name),

@@ -65,7 +65,7 @@ mod system_resolver;
 #[cfg(test)]
 mod testing;
 
-pub use self::address_lists::AddressListRefresher;
+pub use self::address_lists::{AddressListRefresher, AddressListStatus};
 pub use self::built_in_services::BuiltInServices;
 pub use self::control_loop::{ControlPlane, ControlPlaneSettings, PeerCatalogs};
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};

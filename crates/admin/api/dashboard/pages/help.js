@@ -19,6 +19,7 @@ const TROUBLESHOOTING = [
   ["A site is slow", "Its page ranks its servers and paths.", "sites"],
   ["A request failed", "Find it by host, path, status or request ID.", "requests"],
   ["The wrong site responds", "See which router takes a URL, and why.", "explain"],
+  ["An address list is outdated", "See its size, age and last error.", "address-lists"],
   ["A change has no effect", "Look for configuration errors.", "diagnostics"],
 ];
 const COMMANDS = [

@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { browse } from "../browse.js";
 import { h, put } from "../dom.js";
 import { count, milliseconds, qualify, rate, share } from "../format.js";
-import { machinePanel, serverActions } from "../machine-drain.js";
+import { DRAIN_NOTE, machinePanel, serverActions } from "../machine-drain.js";
 import { settings } from "../objects.js";
 import {
   finding,
@@ -203,7 +203,8 @@ function servers({ serverStatus = {}, health, loadBalancer }) {
 }
 
 export function middlewares({ main, segments: [protocol], query, signal }) {
-  main.append(heading("Middlewares"), protocols("middlewares", protocol));
+  const marks = h("a", { class: "button", href: page(["address-lists"]) }, "Address lists");
+  main.append(heading("Middlewares", { marks }), protocols("middlewares", protocol));
   browse({
     main,
     query,
@@ -246,7 +247,7 @@ export function allServers({ main, segments: [first], query, signal }) {
   const isHttp = protocol === "http";
   const service = (item) => link("services", item.service, protocol);
   main.append(
-    heading("Servers", { note: "Status of the upstream servers of all services." }),
+    heading("Servers", { note: `Status of the upstream servers of all services. ${DRAIN_NOTE}` }),
     machinePanel(signal),
     protocols("servers", protocol),
   );

@@ -110,7 +110,7 @@ async function stationsOf(protocol, id, router, signal) {
       title: h("code", { class: "rule" }, router.rule || "all requests"),
       details: [
         source ? h("span", { class: "muted" }, "Defined in ", h("code", {}, source.place)) : null,
-        ...(router.error ?? []).map((text) => mark("error", text)),
+        ...errorMark(router),
         router.tls
           ? h(
               "span",
@@ -172,7 +172,7 @@ async function middleware(protocol, id, signal) {
     title: link("middlewares", id, protocol),
     details: [
       text ? h("span", { class: "muted" }, text) : null,
-      ...(found.error ?? []).map((one) => mark("error", one)),
+      ...errorMark(found),
     ],
   };
 }
@@ -186,7 +186,7 @@ async function branch(protocol, id, role, signal, depth) {
     kind,
     tone: found.status === "disabled" ? "error" : "main",
     title: link("services", id, protocol),
-    details: (found.error ?? []).map((one) => mark("error", one)),
+    details: errorMark(found),
   };
   if (found.loadBalancer) {
     const [known, busy] = await Promise.all([
@@ -254,3 +254,6 @@ export function childrenOf({ weighted, highestRandomWeight, mirroring, failover,
     ];
   return [];
 }
+
+/** The findings above the route say what is wrong. The API's `error` has Go's texts. */
+const errorMark = ({ error }) => (error?.length ? [mark("error", "Configuration error")] : []);

@@ -3,7 +3,7 @@
 import { get, keep, list } from "../api.js";
 import { collection, h, put, renew, write } from "../dom.js";
 import { bytes, count, duration, milliseconds, moment, qualify, rate, share } from "../format.js";
-import { machinePanel, serverActions } from "../machine-drain.js";
+import { DRAIN_NOTE, machinePanel, serverActions } from "../machine-drain.js";
 import {
   failure,
   heading,
@@ -34,6 +34,7 @@ export function show({ main, segments: [protocol, , id], signal }) {
   const queue = h("span");
   const below = h("ul", { class: "services" });
   const plots = trafficCharts(signal, () => ({ service: id }));
+  const drainNote = h("small", { hidden: true }, DRAIN_NOTE);
   const users = h("p");
   const settings = h("div");
   const facts = h(
@@ -42,7 +43,7 @@ export function show({ main, segments: [protocol, , id], signal }) {
     machinePanel(signal, (machine) =>
       machine.servers.some((one) => one.protocol === protocol && one.service === id),
     ),
-    section("Servers", { note: queue }, isHttp ? servers.node : passed, below),
+    section("Servers", { note: queue }, isHttp ? servers.node : passed, below, drainNote),
     isHttp ? section("Traffic", {}, plots.node) : null,
     section("Used by", {}, users),
     section("Options", {}, settings),
@@ -79,6 +80,7 @@ export function show({ main, segments: [protocol, , id], signal }) {
     const written = objects.written(service);
     const services = servicesBelow(service);
     servers.node.hidden = passed.hidden = !service.loadBalancer;
+    drainNote.hidden = !isHttp || !service.loadBalancer;
     const known = await Promise.all(
       services.map(([one]) => load(qualify(one, id)).catch(() => null)),
     );

@@ -133,6 +133,8 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/edit/lines.js" "pages/edit/link.js" "pages/edit/login.js" "pages/edit/object.js"
     "pages/edit/panel.js" "pages/edit/users.js" "pages/edit/yaml.js"
     "pages/edit/cluster.js" "pages/edit/missing.js" "pages/edit/undo.js"
+    "pages/edit/site/field-errors.js" "pages/edit/site/ip-ranges.js" "pages/edit/site/option-values.js"
+    "pages/edit/site/folds.js" "pages/address-lists.js"
 ];
 /// Path prefix of the editor's assets.
 const EDITOR_PATH_PREFIX: &str = "/pages/edit/";

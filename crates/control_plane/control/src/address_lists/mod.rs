@@ -7,6 +7,7 @@ mod closed_routers;
 mod json_format;
 mod references;
 mod source;
+mod status;
 mod stored_entries;
 mod text_format;
 mod tracked_source;
@@ -30,6 +31,7 @@ pub(crate) use self::closed_routers::{
 };
 pub(crate) use self::references::find_undefined;
 use self::source::{Definitions, Source};
+pub use self::status::AddressListStatus;
 use self::tracked_source::TrackedSource;
 
 /// Refreshes the address lists of this process.
@@ -135,6 +137,16 @@ impl AddressListRefresher {
         let state = self.lock();
         let sources = state.lists.values().flat_map(ActiveList::sources);
         sources.filter_map(TrackedSource::usable_file).collect()
+    }
+
+    /// Returns the state of each list on this node.
+    pub fn statuses(&self) -> Vec<AddressListStatus> {
+        let state = self.lock();
+        state
+            .lists
+            .iter()
+            .map(|(name, list)| AddressListStatus::new(name, list.sources()))
+            .collect()
     }
 
     pub fn export_version(&self) -> u64 {

@@ -148,8 +148,14 @@ impl Comparison<'_> {
             BTreeMap::from_iter(weights)
         });
         let is_drained = |(url, weight): (&&String, &i64)| *weight <= 0 && before[url] > 0;
-        Some(if !before.keys().eq(after.keys()) {
+        let has_added = after.keys().any(|url| !before.contains_key(url));
+        let has_removed = before.keys().any(|url| !after.contains_key(url));
+        Some(if has_added && has_removed {
             "changed the upstream of"
+        } else if has_added {
+            "added an upstream to"
+        } else if has_removed {
+            "removed an upstream from"
         } else if after.iter().any(is_drained) {
             "drained an upstream of"
         } else if before != after {

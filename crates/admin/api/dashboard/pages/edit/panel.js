@@ -22,6 +22,7 @@ const EDIT_CALLS = {
  * nothing to do, and `toLine` makes a button for a place in a text that is edited here. `update` takes
  * the changes, or a text that says what is missing. `verify` may throw to prevent saving.
  * `findLifted` returns the emptied options that need a confirmation. `calls` preview and apply.
+ * `place` may show findings at their fields, and returns the `remaining` ones and a field's `label`.
  */
 export function panel({
   signal,
@@ -34,6 +35,7 @@ export function panel({
   verify = async () => {},
   findLifted = liftedMiddlewareLimits,
   calls = EDIT_CALLS,
+  place = (remaining) => ({ remaining }),
 }) {
   const mayChange = person.role !== "viewer";
   if (!mayChange) idle = "You have read-only access.";
@@ -91,7 +93,8 @@ export function panel({
     const lifted = findLifted(wanted ?? [], Boolean(lostGuards));
     mayLift = !lifted.length;
     const isSame = !answer.files.length;
-    const headline = answer.headline && h("b", { class: "headline" }, sentence(answer.headline));
+    const headline =
+      answer.headline && h("b", { class: "headline" }, sentence(`Preview: ${answer.headline}`));
     put(summary, isSame ? idle : [headline, sentence(answer.summary)]);
     put(
       troubles,
@@ -119,7 +122,7 @@ export function panel({
             "This change may lock you out of this page. Confirm it after saving, or it will be rolled back.",
           )
         : null,
-      findings(answer.findings, toLine),
+      findings(place(answer.findings).remaining, toLine),
     );
     put(what, answer.lines ? lines(answer.lines) : null);
     save.disabled = isSame || !mayChange || needsConfirmation(answer);
@@ -129,14 +132,15 @@ export function panel({
     seen = null;
     // The same changes may succeed once the API responds again.
     save.disabled = !(status === 0 || status >= 500);
-    put(summary, "Cannot save these changes.");
+    const { remaining, label } = place(answer.findings ?? []);
+    put(summary, "Cannot save these changes.", label ? ` Correct “${label}”.` : null);
     const { file, line, column } = answer;
     publish(answer.findings ?? [{ severity: "error", message, place: { file, line } }]);
     put(what);
     put(
       troubles,
       answer.findings
-        ? findings(answer.findings, toLine)
+        ? findings(remaining, toLine)
         : h(
             "div",
             { class: "refusal" },

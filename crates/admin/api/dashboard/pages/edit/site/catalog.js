@@ -13,6 +13,7 @@ import { FEATURES } from "./features.js";
  * @property {Map<string, ApiObject>} middlewares By the name that a file uses for them.
  * @property {string[]} entryPoints
  * @property {ApiObject[]} services
+ * @property {import("../../address-lists.js").AddressList[]} addressLists
  * @property {string[]} certified The names of valid certificates that no resolver manages.
  * @property {string} clientAddress The user's, as Ferrovia sees it.
  * @property {number} clockOffset The milliseconds by which Ferrovia's clock is ahead.
@@ -73,8 +74,9 @@ export const runtimeNames = ({ entryPoints }, kind, name) =>
  */
 export async function loadCatalog(signal) {
   const paths = [["entrypoints"], ["http", "middlewares"], ["http", "services"], ["certificates"]];
-  const [facts, [entryPoints, middlewares, services, certificates]] = await Promise.all([
+  const [facts, addressLists, [entryPoints, middlewares, services, certificates]] = await Promise.all([
     get(["edit", "site-form"], {}, signal),
+    get(["address-lists"], {}, signal),
     Promise.all(paths.map((path) => listed(path, {}, signal))),
   ]);
   /** @param {ApiObject} object */
@@ -87,6 +89,7 @@ export async function loadCatalog(signal) {
   const plain = find(/:80\b/, /^(web|http)$/i);
   return {
     ...facts,
+    addressLists,
     clockOffset: Date.parse(facts.time) - Date.now() || 0,
     entryPoints: tcp.map(({ name }) => name),
     secure,

@@ -3,6 +3,7 @@
 
 import { member } from "../form.js";
 import { lookUp, runtimeNames } from "./catalog.js";
+import { InputError } from "./hostnames.js";
 import { listAt } from "./stored.js";
 
 /**
@@ -63,6 +64,8 @@ export class Draft {
   convertedPaths = [];
   /** @type {string[]} The middlewares of the login switches after this save. */
   logins = [];
+  /** @type {Map<string, import("./features.js").Feature>} By the name of their middleware. */
+  switches = new Map();
   /** @type {ApiObject | undefined} The options of the router for the addresses of staging. */
   stagingRouter;
 
@@ -95,6 +98,21 @@ export class Draft {
    */
   isChanged(...names) {
     return !this.site || names.some((name) => this.values[name] !== this.initial[name]);
+  }
+
+  /**
+   * Converts the text of a control. An error then belongs to that control.
+   * @template T
+   * @param {string} name
+   * @param {(text: string) => T} parse
+   */
+  read(name, parse) {
+    try {
+      return parse(this.values[name]);
+    } catch (problem) {
+      if (problem instanceof InputError) problem.field ??= name;
+      throw problem;
+    }
   }
 
   /**

@@ -1,7 +1,8 @@
 // @ts-check
 // Converts between the paths and networks that need no login, and a router's rule.
 
-import { InputError, formatPathRule, parsePath, splitList } from "./hostnames.js";
+import { InputError, formatPathRule, parsePath } from "./hostnames.js";
+import { parseRanges } from "./ip-ranges.js";
 
 /** @typedef {{ paths: string[], ranges: string[] }} Exemptions */
 
@@ -40,14 +41,10 @@ export function parseOpenPaths(text) {
   return [...new Set(paths.map(parsePath))];
 }
 
-/**
- * The preview validates the addresses themselves.
- * @param {string} text
- */
-export function parseRanges(text) {
-  const ranges = [...new Set(splitList(text))];
-  if (!ranges.length || ranges.some((range) => !/^[\da-f.:]+(\/\d+)?$/i.test(range)))
-    throw new InputError("Enter each network without login like 192.168.1.0/24.");
+/** @param {string} text */
+export function parseLocalRanges(text) {
+  const ranges = [...new Set(parseRanges(text))];
+  if (!ranges.length) throw new InputError("Enter each network without login like 192.168.1.0/24.");
   // The widest private range is fc00::/7.
   const wide = ranges.find((range) => Number(range.split("/")[1]) < 7);
   if (wide) throw new InputError(`\`${wide}\` is no local network. Turn off the login instead.`);

@@ -12,7 +12,7 @@ import { HTML_TYPE } from "./visitor-page.js";
  * @property {string} [placeholder]
  * @property {string} [hint]
  * @property {string} [missing] The message for a required option that is empty.
- * @property {"list" | "secret" | "boolean" | "number" | "headers"} [type]
+ * @property {keyof typeof import("./option-values.js").PARSERS} [type]
  * @property {[string, string][]} [choices]
  * @typedef {object} Feature
  * @property {string} id The name of the switch, and the suffix of the middleware's name.
@@ -86,11 +86,11 @@ export const FEATURES = [
       {
         key: "ipDenyList",
         label: "Blocked IP ranges",
-        type: "list",
+        type: "ranges",
         placeholder: "198.51.100.7, 203.0.113.0/24",
         missing: "Enter the IP addresses or ranges to block.",
       },
-      { key: "sourceLists", label: "Blocked address lists, by name", type: "list" },
+      { key: "sourceLists", label: "Blocked address lists", type: "addressLists" },
     ],
   },
   {
@@ -102,11 +102,11 @@ export const FEATURES = [
       {
         key: "sourceRange",
         label: "Allowed IP ranges",
-        type: "list",
+        type: "ranges",
         initial: "10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, fd00::/8, 127.0.0.1/32, ::1/128",
         missing: "Enter the allowed IP addresses or ranges.",
       },
-      { key: "sourceLists", label: "Allowed address lists, by name", type: "list" },
+      { key: "sourceLists", label: "Allowed address lists", type: "addressLists" },
     ],
   },
   {
@@ -133,12 +133,18 @@ export const FEATURES = [
     title: "Bandwidth limit",
     text: "Limit the speed of each client",
     options: [
-      { key: "download", label: "Download, in bytes per second", placeholder: "No limit" },
+      {
+        key: "download",
+        label: "Download, in bytes per second",
+        type: "speed",
+        placeholder: "No limit",
+      },
       {
         key: "upload",
         label: "Upload, in bytes per second",
+        type: "speed",
         placeholder: "No limit",
-        hint: "Such as 500k or 2M. 1M is 8 Mbit/s.",
+        hint: "Such as 500k, 1.5M or 20 Mbit/s. 1M is 8 Mbit/s.",
       },
     ],
   },
@@ -171,6 +177,7 @@ export const FEATURES = [
       {
         key: "issuer",
         label: "Issuer URL",
+        type: "issuer",
         placeholder: "https://login.example.org/realms/staff",
         missing: "Enter the provider's issuer URL.",
       },
@@ -184,6 +191,7 @@ export const FEATURES = [
       {
         key: "claims",
         label: "Allowed users",
+        type: "claims",
         placeholder: "Every account of the provider",
         hint: "A rule on claims, such as Suffix(`email`, `@example.org`)",
       },

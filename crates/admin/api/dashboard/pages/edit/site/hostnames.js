@@ -8,7 +8,16 @@
  */
 
 /** Input that the user has to complete or correct. */
-export class InputError extends Error {}
+export class InputError extends Error {
+  /**
+   * @param {string} message
+   * @param {string} [field] The name of the control with that input.
+   */
+  constructor(message, field) {
+    super(message);
+    this.field = field;
+  }
+}
 
 /** The hostname of the default site. */
 export const ANY_HOST = "*";

@@ -9,8 +9,9 @@ import { panel, sentence } from "../panel.js";
 import { fullName, loadCatalog } from "./catalog.js";
 import { accessGaps, checkCurrent, otherRouters } from "./conflicts.js";
 import { containerLabels } from "./container-labels.js";
-import { Draft } from "./draft.js";
-import { ANY_HOST, InputError, parseRule } from "./hostnames.js";
+import { Draft, rowIds } from "./draft.js";
+import { clearErrors, placeFindings, showError } from "./field-errors.js";
+import { ANY_HOST, InputError, parsePath, parseRule } from "./hostnames.js";
 import { cloneTemplate } from "./plan-clone.js";
 import { planSite } from "./plan.js";
 import { removalForm } from "./removal.js";
@@ -64,13 +65,24 @@ function siteNotices({ site, isClone }) {
   const shared = features.flatMap(({ used, own }) => (used && !own ? [`\`${used}\``] : []));
   return [
     site?.features.disabled.used &&
-      notice("This site is disabled. Enable it under “Maintenance and errors”."),
+      notice("This site is disabled. Enable it under “Maintenance”."),
     isClone &&
       shared.length > 0 &&
       notice(
         `Both sites will share ${shared.join(", ")}, because secrets and shared middlewares are not copied. To separate them, choose “Only for this site” below.`,
       ),
   ];
+}
+
+/**
+ * Returns the control with an address or a path that another site has.
+ * @param {Draft} draft
+ * @param {string} taken
+ */
+function takenField({ values, addedPaths }, taken) {
+  const path = addedPaths.find((one) => taken.endsWith(one));
+  const row = rowIds(values, "path").find((id) => parsePath(values[`path-${id}`]) === path);
+  return row === undefined ? "address" : `path-${row}`;
 }
 
 class SiteForm {
@@ -82,6 +94,8 @@ class SiteForm {
   mayRetry = false;
   /** Never aborts: a save continues after the user has left the page. */
   planSignal = new AbortController().signal;
+  /** @type {Set<string | undefined>} The controls that the user has changed. */
+  touched = new Set();
   others = h("p", { class: "notice", hidden: true });
   confirmation = h("label", { class: "check" });
   labelProblem = h("div", { class: "outcome", role: "alert" });
@@ -94,12 +108,18 @@ class SiteForm {
       ...context,
       more: this.actions(),
       toLine: null,
+      place: (remaining) =>
+        this.draft ? placeFindings(this.fields, this.draft, remaining) : { remaining },
       verify: async () => void (this.draft && (await checkCurrent(this.draft))),
       done: () => this.draft && this.replace(savedView(this.draft, context.signal)),
     });
+    const input = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
+      this.touched.add(target.name);
+      this.update();
+    };
     this.fields = h(
       "fieldset",
-      { class: "column", disabled: person.role === "viewer", input: () => this.update() },
+      { class: "column", disabled: person.role === "viewer", input },
       siteNotices(context),
       sections(context),
     );
@@ -174,17 +194,24 @@ class SiteForm {
     /** @type {Awaited<ReturnType<typeof otherRouters>>} */
     let others = [];
     let message;
+    let field;
     let mayRetry = false;
     try {
       await planSite(draft);
       others = await otherRouters(draft);
       const taken = others.find((one) => one.taken)?.taken;
-      if (taken) throw new InputError(`\`${taken}\` already belongs to another site.`);
+      const reason = `\`${taken}\` already belongs to another site.`;
+      if (taken) throw new InputError(reason, takenField(draft, taken));
     } catch (problem) {
-      message = /** @type {Error} */ (problem).message;
+      ({ message, field } = /** @type {InputError} */ (problem));
       mayRetry = !(problem instanceof InputError);
     }
     if (!isCurrent()) return;
+    clearErrors(this.fields);
+    // A field that the user has not reached yet is no error.
+    const isWrong = field && (draft.values[field] || this.touched.has(field));
+    const label = message && isWrong && showError(this.fields, field, message);
+    if (label) message = `Correct “${label}”.`;
     this.others.hidden = !others.length;
     put(
       this.others,

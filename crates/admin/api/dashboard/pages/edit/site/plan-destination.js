@@ -57,15 +57,24 @@ export async function planDestination(draft) {
 function options({ address, values: { destination, permanent, "keep-path": keepsPath } }) {
   const url = URL.parse(/^\w+:\/\//.test(destination) ? destination : `https://${destination}`);
   if (!url || !/^https?:$/.test(url.protocol) || url.username || /^\/|\s/.test(destination))
-    throw new InputError("Enter the destination as a URL, such as https://example.org.");
+    throw new InputError(
+      "Enter the destination as a URL, such as https://example.org.",
+      "destination",
+    );
   if (
     !url.port &&
     address?.hosts.includes(url.hostname.replace(/\.$/, "")) &&
     url.pathname.startsWith(encodeURI(address.path))
   )
-    throw new InputError("The destination is part of this site, so the redirect would loop.");
+    throw new InputError(
+      "The destination is part of this site, so the redirect would loop.",
+      "destination",
+    );
   if (keepsPath && /[?#]/.test(url.href))
-    throw new InputError("For a destination with ? or #, turn off “Keep the path and query”.");
+    throw new InputError(
+      "For a destination with ? or #, turn off “Keep the path and query”.",
+      "destination",
+    );
   const literal = url.href.split("$").join("$$");
   const { regex, rest } = url.pathname.endsWith("/") ? DIRECTORY : PAGE;
   return {

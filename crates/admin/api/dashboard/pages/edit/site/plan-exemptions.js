@@ -4,7 +4,7 @@
 
 import { member } from "../form.js";
 import { fullName, localName } from "./catalog.js";
-import { formatExemptions, parseOpenPaths, parseRanges } from "./exemption-rule.js";
+import { formatExemptions, parseLocalRanges, parseOpenPaths } from "./exemption-rule.js";
 import { ANY_PATH, InputError } from "./hostnames.js";
 import { CALLBACK_PATH } from "./plan-middlewares.js";
 import { listAt } from "./stored.js";
@@ -83,16 +83,18 @@ export async function planGates(draft, gated, reorder) {
 }
 
 /** @param {Draft} draft */
-function exemptionRule({ values, address }) {
+function exemptionRule(draft) {
+  const { values, address } = draft;
   const base = address?.path ?? "";
-  const paths = values.open ? parseOpenPaths(values["open-paths"]) : [];
+  const paths = values.open ? draft.read("open-paths", parseOpenPaths) : [];
   for (const path of paths) {
     if (!path.startsWith(`${base}/`))
-      throw new InputError(`The paths of this site must start with \`${base}/\`.`);
+      throw new InputError(`The paths of this site must start with \`${base}/\`.`, "open-paths");
     if (values.sso && `${base}${CALLBACK_PATH}/`.startsWith(`${path}/`))
-      throw new InputError(`Single sign-on needs \`${path}\` for its callback.`);
+      throw new InputError(`Single sign-on needs \`${path}\` for its callback.`, "open-paths");
   }
-  return formatExemptions({ paths, ranges: values.lan ? parseRanges(values["lan-ranges"]) : [] });
+  const ranges = values.lan ? draft.read("lan-ranges", parseLocalRanges) : [];
+  return formatExemptions({ paths, ranges });
 }
 
 /**

@@ -5,8 +5,8 @@ import { call } from "../calls.js";
 import { member } from "../form.js";
 import { localName } from "./catalog.js";
 import { FEATURES, LOGINS, insertInOrder } from "./features.js";
-import { parseHeaders } from "./header-lines.js";
-import { InputError, splitList } from "./hostnames.js";
+import { InputError } from "./hostnames.js";
+import { PARSERS } from "./option-values.js";
 import { listAt, pageBody } from "./stored.js";
 import { HTML_TYPE, messageOf, visitorPage } from "./visitor-page.js";
 
@@ -18,6 +18,8 @@ import { HTML_TYPE, messageOf, visitorPage } from "./visitor-page.js";
  */
 
 export const CALLBACK_PATH = "/oidc/callback";
+/** The limit of bcrypt. */
+const PASSWORD_BYTES_MAX = 72;
 
 /**
  * Returns a function that updates a router's list of middlewares, and adds the `inherited` ones.
@@ -34,6 +36,7 @@ export async function planMiddlewares(draft) {
     let name;
     if (values[feature.id])
       name = values[`${feature.id}-use`] || (await planOwn(draft, feature, own));
+    if (name) draft.switches.set(name, feature);
     if (name && LOGINS.includes(feature.id)) draft.logins.push(name);
     if (name === used) continue;
     replacements.push([used, name]);
@@ -94,18 +97,24 @@ async function planOwn(draft, { id, kind, options, fixed, page }, own) {
   const written = member(own?.value, kind);
   /** @type {ApiObject} The options to write. An undefined one is removed. */
   const changed = {};
-  for (const { key, type, missing } of options) {
+  for (const { key, type = "text", missing } of options) {
+    const [text, lists] = [draft.values[`${id}-${key}`], `${id}-sourceLists`];
+    if (!text && missing && !draft.values[lists] && (!own || draft.isChanged(`${id}-${key}`, lists)))
+      throw new InputError(missing, `${id}-${key}`);
     if (own && !draft.isChanged(`${id}-${key}`)) continue;
-    const text = draft.values[`${id}-${key}`];
-    if (!text && missing && !draft.values[`${id}-sourceLists`]) throw new InputError(missing);
-    changed[key] = text ? parseOption(text, type) : undefined;
+    /** @type {(text: string) => unknown} */
+    const parse = PARSERS[type];
+    changed[key] = text ? draft.read(`${id}-${key}`, parse) : undefined;
   }
   if (id === "headers" && options.every(({ key }) => !draft.values[`${id}-${key}`]))
-    throw new InputError("Enter a custom header, or turn them off.");
+    throw new InputError(
+      "Enter a custom header, or turn them off.",
+      "headers-customResponseHeaders",
+    );
   if (id === "bandwidth" && options.every(({ key }) => !draft.values[`${id}-${key}`]))
-    throw new InputError("Enter a download or upload limit, such as 2M.");
+    throw new InputError("Enter a download or upload limit, such as 2M.", "bandwidth-download");
   if (id === "waf" && !own && !changed.rules && draft.person.hasWafRules === false)
-    throw new InputError("Install the OWASP rules, or enter their directory.");
+    throw new InputError("Install the OWASP rules, or enter their directory.", "waf-rules");
   if (page && (!own || draft.isChanged(`${id}-body`)))
     Object.assign(changed, await pageOptions(draft, id, kind, page.title));
   if (id === "login") Object.assign(changed, await loginOptions(draft, written));
@@ -118,17 +127,6 @@ async function planOwn(draft, { id, kind, options, fixed, page }, own) {
   if (removals && isEmptied) draft.set(own, [kind], {});
   else for (const [key, value] of updates) draft.set(own, [kind, key], value);
   return own.name;
-}
-
-/**
- * @param {string} text
- * @param {import("./features.js").FeatureOption["type"]} type
- */
-function parseOption(text, type) {
-  if (type === "list") return splitList(text);
-  if (type === "headers") return parseHeaders(text);
-  if (type === "number") return Number(text);
-  return type === "boolean" ? text === "true" : text;
 }
 
 /**
@@ -171,11 +169,14 @@ async function loginOptions(draft, written) {
   const before = listAt(written, "users");
   // The API restores each masked hash.
   const users = before.filter((_, index) => !draft.values[`remove-user-${index}`]);
+  if (user?.includes(":")) throw new InputError("Enter a username without a colon.", "user");
+  if (new TextEncoder().encode(password).length > PASSWORD_BYTES_MAX)
+    throw new InputError(`Enter a password of at most ${PASSWORD_BYTES_MAX} bytes.`, "password");
   if (user && password) {
     const at = users.findIndex((entry) => entry.startsWith(`${user}:`));
     users[at < 0 ? users.length : at] = await hashed(draft);
   } else if (user || password || (!users.length && !member(written, "usersFile")))
-    throw new InputError("Enter a username and password.");
+    throw new InputError("Enter a username and password.", user ? "password" : "user");
   if (!written) return { realm: draft.address?.hosts[0] ?? draft.name, users };
   return users.join() === before.join() ? {} : { users: users.length ? users : undefined };
 }

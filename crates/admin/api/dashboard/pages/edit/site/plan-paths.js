@@ -110,12 +110,18 @@ async function planPaths(draft, parentRefs, inherit) {
   site?.paths.forEach(
     ({ router, service, strip }, id) => ids.includes(id) || draft.remove(router, service, strip),
   );
-  const paths = ids.map((id) => parsePath(values[`path-${id}`]));
+  const paths = ids.map((id) => draft.read(`path-${id}`, parsePath));
   for (const [index, id] of ids.entries()) {
     const [path, stored] = [paths[index], site?.paths[id]];
-    if (paths.indexOf(path) < index) throw new InputError(`\`${path}\` is listed twice.`);
+    if (paths.indexOf(path) < index) throw new InputError(
+      `\`${path}\` is listed twice.`,
+      `path-${id}`,
+    );
     if (address && !path.startsWith(`${address.path}/`))
-      throw new InputError(`The paths of this site must start with \`${address.path}/\`.`);
+      throw new InputError(
+        `The paths of this site must start with \`${address.path}/\`.`,
+        `path-${id}`,
+      );
     if (path !== stored?.path) draft.addedPaths.push(path);
     const name = stored?.router.name ?? `${draft.name}-path-${suggestName({ hosts: [""], path })}`;
     const row = { id, name, path, stored };
@@ -152,14 +158,15 @@ async function planUpstream(draft, { id, name, path, stored }) {
     draft.values[`path-server-${id}`],
     member(stored?.router.value, "service"),
   ];
-  if (!text) throw new InputError(`Enter an upstream for \`${path}\`.`);
+  if (!text) throw new InputError(`Enter an upstream for \`${path}\`.`, `path-server-${id}`);
   if (
     !draft.isChanged(`path-${id}`, `path-server-${id}`, `path-strip-${id}`) ||
     (SERVICE_NAME.test(text) && localName(text) === localName(current ?? ""))
   )
     return current;
+  const prefix = draft.values[`path-strip-${id}`] ? "" : path;
   const server =
-    !SERVICE_NAME.test(text) && newServer(text, draft.values[`path-strip-${id}`] ? "" : path);
+    !SERVICE_NAME.test(text) && draft.read(`path-server-${id}`, (url) => newServer(url, prefix));
   if (server && stored?.service && onlyServer(stored.service)) {
     for (const [key, value] of Object.entries(server))
       draft.assign(stored.service, ["loadBalancer", "servers", 0, key], value);

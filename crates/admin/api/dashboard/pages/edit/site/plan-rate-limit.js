@@ -45,7 +45,9 @@ export async function planRateLimit(draft, parentRefs) {
       // Any other child of the site, which may be stricter, comes first.
       ...(!limited && { description: draft.catalog.marks.limited, priority: 2 }),
       parentRefs,
-      ...((isMoved || draft.isChanged("limit", "limit-paths")) && { rule: limitRule(draft) }),
+      ...((isMoved || draft.isChanged("limit", "limit-paths")) && {
+        rule: draft.read("limit-paths", (text) => limitRule(text, draft)),
+      }),
       middlewares,
     }),
     await draft.upsert(unlimited, "routers", "unlimited", {
@@ -58,13 +60,19 @@ export async function planRateLimit(draft, parentRefs) {
 /** @param {import("./draft.js").Values} values */
 function limitOptions({ "limit-average": text, "limit-period": period }) {
   if (!/^[1-9]\d{0,6}$/.test(text))
-    throw new InputError("Enter the rate limit as a whole number of requests, such as 10.");
+    throw new InputError(
+      "Enter the rate limit as a whole number of requests, such as 10.",
+      "limit-average",
+    );
   return { average: Number(text), period, burst: Number(text) };
 }
 
-/** @param {Draft} draft */
-function limitRule({ values, address }) {
-  const texts = values["limit-paths"].split(/[\s,]+/).filter(Boolean);
+/**
+ * @param {string} list
+ * @param {Draft} draft
+ */
+function limitRule(list, { address }) {
+  const texts = list.split(/[\s,]+/).filter(Boolean);
   if (!texts.length || texts.some((text) => !/^\/[^/*]/.test(text)))
     throw new InputError("Enter each limited path like /login.");
   const paths = [...new Set(texts.map(parsePath))];

@@ -83,7 +83,7 @@ async function planFiles(draft) {
   const { site, values } = draft;
   if (!draft.isChanged("target", "root", "php")) return undefined;
   if (draft.isChanged("root", "target") && !/^\/+[^/]/.test(values.root))
-    throw new InputError("Enter the directory as an absolute path, such as /srv/www.");
+    throw new InputError("Enter the directory as an absolute path, such as /srv/www.", "root");
   const scripts = values.target === "php" ? await planPhp(draft) : undefined;
   const files = member(site?.service?.value, "files");
   if (!site?.service || !files)
@@ -111,9 +111,9 @@ async function planFiles(draft) {
 async function planPhp(draft) {
   const { site, values } = draft;
   if (!draft.isChanged("target", "php")) return undefined;
-  if (!values.php) throw new InputError("Enter the socket or address of php-fpm.");
+  if (!values.php) throw new InputError("Enter the socket or address of php-fpm.", "php");
   if (SERVICE_NAME.test(values.php)) return localName(values.php);
-  const url = serverUrl(values.php, "fastcgi");
+  const url = draft.read("php", (text) => serverUrl(text, "fastcgi"));
   if (site?.php && onlyServer(site.php)) return void draft.set(site.php, SERVER_URL, url);
   return draft.create("services", `${draft.name}-php`, { loadBalancer: { servers: [{ url }] } });
 }

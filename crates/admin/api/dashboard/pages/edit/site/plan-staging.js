@@ -7,6 +7,8 @@ import { member } from "../form.js";
 import { fullName, localName, lookUp } from "./catalog.js";
 import { formatExemptions } from "./exemption-rule.js";
 import { InputError, splitList } from "./hostnames.js";
+import { parseRanges } from "./ip-ranges.js";
+import { parseHealthPath } from "./option-values.js";
 import { hasSecret, withNumbers } from "./plan-clone.js";
 import { SERVICE_NAME, newServer } from "./plan-upstreams.js";
 import { checkRemovable, listAt } from "./stored.js";
@@ -53,7 +55,7 @@ export async function planStaging(draft, production) {
   draft.stagingRouter = {
     ...startNote(draft),
     ...(draft.isChanged("staging", "staging-for", "staging-ranges") && {
-      rule: addressRule(values["staging-ranges"]),
+      rule: draft.read("staging-ranges", addressRule),
     }),
     service: side,
   };
@@ -92,13 +94,10 @@ function startNote(draft) {
   return { description: `${draft.catalog.marks.staging} Since ${now.toISOString().replace(/\.\d+/, "")}` };
 }
 
-/**
- * The preview validates the addresses themselves.
- * @param {string} text
- */
+/** @param {string} text */
 function addressRule(text) {
-  const ranges = [...new Set(splitList(text))];
-  if (!ranges.length || ranges.some((range) => !/^[\da-f.:]+(\/\d+)?$/i.test(range)))
+  const ranges = [...new Set(parseRanges(text))];
+  if (!ranges.length)
     throw new InputError("Enter each address for staging like 192.0.2.7 or 192.0.2.0/24.");
   return formatExemptions({ paths: [], ranges });
 }
@@ -113,7 +112,10 @@ async function planSplit(draft, production, side) {
   const isEntered = !stored || draft.isChanged("staging-share");
   const text = draft.values["staging-share"].replace(/ ?%$/, "");
   if (isEntered && !/^[1-9]\d?$/.test(text))
-    throw new InputError("Enter the share of users as a whole number from 1 to 99.");
+    throw new InputError(
+      "Enter the share of users as a whole number from 1 to 99.",
+      "staging-share",
+    );
   const services = [
     { name: production, weight: 100 - Number(text) },
     { name: side, weight: Number(text) },
@@ -140,42 +142,45 @@ async function planSplit(draft, production, side) {
 async function planServers(draft, production) {
   const stored = draft.site?.staging?.service;
   const addresses = splitList(draft.values["staging-server"]);
-  if (!addresses.length) throw new InputError("Enter the upstream for staging.");
+  if (!addresses.length) throw new InputError("Enter the upstream for staging.", "staging-server");
   if (addresses.some((one) => SERVICE_NAME.test(one))) {
     const name = localName(addresses[0]);
     if (addresses.length > 1 || [localName(production), stored?.name].includes(name))
-      throw new InputError("For staging, enter hosts with ports, or one other service.");
+      throw new InputError(
+        "For staging, enter hosts with ports, or one other service.",
+        "staging-server",
+      );
     const [found] = await lookUp("services", [name], draft.signal);
     if (!found && draft.isChanged("staging", "staging-server"))
-      throw new InputError(`The service \`${addresses[0]}\` does not exist.`);
+      throw new InputError(`The service \`${addresses[0]}\` does not exist.`, "staging-server");
     draft.remove(stored);
     return name;
   }
-  const servers = addresses.map((one) => newServer(one, draft.address?.path));
-  const healthCheck = healthOptions(draft.values);
+  const servers = draft.read("staging-server", () =>
+    addresses.map((one) => newServer(one, draft.address?.path)),
+  );
   const middlewares = await sharedMiddlewares(draft, production, stored);
   if (!stored) {
     // The name stays when staging becomes production.
     const color = /-green(-\d+)?$/.test(localName(production)) ? "blue" : "green";
     return draft.create("services", `${draft.name}-${color}`, {
       description: draft.catalog.marks.stagingServers,
-      loadBalancer: { ...balancerOptions(draft), servers, healthCheck },
+      loadBalancer: { ...balancerOptions(draft), servers, healthCheck: healthOptions(draft) },
       middlewares,
     });
   }
   draft.update(stored, { middlewares });
   if (draft.isChanged("staging-server")) draft.set(stored, ["loadBalancer", "servers"], servers);
   if (draft.isChanged("staging-health", "staging-health-path"))
-    draft.assign(stored, ["loadBalancer", "healthCheck"], healthCheck);
+    draft.assign(stored, ["loadBalancer", "healthCheck"], healthOptions(draft));
   return stored.name;
 }
 
-/** @param {import("./draft.js").Values} values */
-function healthOptions({ "staging-health": isOn, "staging-health-path": path }) {
-  const request = path
-    ? { path: path.replace(/^\/?/, "/"), followRedirects: false }
-    : { mode: "tcp" };
-  return isOn ? { ...request, interval: "2s" } : undefined;
+/** @param {Draft} draft */
+function healthOptions(draft) {
+  if (!draft.values["staging-health"]) return undefined;
+  const path = draft.read("staging-health-path", parseHealthPath);
+  return { ...(path ? { path, followRedirects: false } : { mode: "tcp" }), interval: "2s" };
 }
 
 /**

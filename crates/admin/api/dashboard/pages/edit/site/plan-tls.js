@@ -30,7 +30,7 @@ export function planTls(draft) {
     ? defaults?.certResolver
     : /^resolver:(.*)/.exec(values.https)?.[1];
   if (certResolver && address?.hosts[0] === ANY_HOST)
-    throw new InputError("The default site has no name for an automatic certificate.");
+    throw new InputError("The default site has no name for an automatic certificate.", "https");
   const wildcard = address?.hosts.find(
     (host) => isWildcard(host) && !hasCertificate(catalog, host),
   );
@@ -38,6 +38,7 @@ export function planTls(draft) {
   if (wildcard && certResolver && !usesDns && !person.localResolvers?.includes(certResolver))
     throw new InputError(
       `A certificate for \`${wildcard}\` needs a DNS provider, and \`${certResolver}\` has none.`,
+      "https",
     );
   if (isInherited) return old;
   const hasOwnDomains = isSame(member(old, "domains"), domainsOf(oldAddress?.hosts));
@@ -48,6 +49,7 @@ export function planTls(draft) {
     if (!kept.length) return undefined;
     throw new InputError(
       `This site has \`tls.${kept[0][0]}\`. Remove it from the router before you turn off HTTPS.`,
+      "https",
     );
   }
   return {

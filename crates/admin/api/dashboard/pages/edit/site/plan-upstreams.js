@@ -4,6 +4,7 @@
 import { member } from "../form.js";
 import { rowIds } from "./draft.js";
 import { InputError } from "./hostnames.js";
+import { parseHealthPath } from "./option-values.js";
 import { serversOf } from "./stored.js";
 
 /**
@@ -56,7 +57,7 @@ export const enteredUpstreams = (values) =>
 export function newBalancer(draft) {
   const rows = validRows(draft);
   const servers = rows.map((row) => ({
-    ...newServer(row.address, draft.address?.path),
+    ...enteredServer(draft, row),
     weight: weightOf(row),
   }));
   const healthCheck = draft.values.health ? healthOptions(draft) : undefined;
@@ -74,7 +75,7 @@ export function updateBalancer(draft, service) {
   for (const row of rows) {
     const index = stored[row.id] ? row.id : length++;
     if (draft.isChanged(addressControl(row.id)))
-      setServer(draft, service, index, newServer(row.address, draft.address?.path));
+      setServer(draft, service, index, enteredServer(draft, row));
     if (draft.isChanged(`weight-${row.id}`, `drain-${row.id}`))
       draft.assign(service, ["loadBalancer", "servers", index, "weight"], weightOf(row));
   }
@@ -90,9 +91,10 @@ export function updateBalancer(draft, service) {
   const check = ["loadBalancer", "healthCheck"];
   if (!draft.values.health) return draft.assign(service, check, undefined);
   if (draft.isChanged("health")) return draft.set(service, check, healthOptions(draft));
-  const { mode, path, interval } = healthOptions(draft);
+  const interval = draft.values["health-interval"];
   if (draft.isChanged("health-interval")) draft.assign(service, [...check, "interval"], interval);
   if (!draft.isChanged("health-path")) return;
+  const { mode, path } = healthOptions(draft);
   draft.assign(service, [...check, "path"], path);
   draft.assign(service, [...check, "mode"], mode);
 }
@@ -106,6 +108,13 @@ export function newServer(address, prefix) {
   // Without this option the path is ignored, and the site publishes the whole upstream.
   return { url, preservePath: pathOf(url) && pathOf(url) !== prefix ? true : undefined };
 }
+
+/**
+ * @param {Draft} draft
+ * @param {UpstreamRow} row
+ */
+const enteredServer = (draft, { id }) =>
+  draft.read(addressControl(id), (text) => newServer(text, draft.address?.path));
 
 /**
  * @param {Draft} draft
@@ -123,17 +132,19 @@ function setServer(draft, service, index, { url, preservePath }) {
 /** @param {Draft} draft */
 function validRows({ values }) {
   const rows = enteredUpstreams(values);
-  for (const { address, weight } of rows) {
+  for (const { id, address, weight } of rows) {
     if (!address)
       throw new InputError(
         rows.length > 1 ? "Enter each upstream, or remove its row." : "Enter an upstream.",
+        addressControl(id),
       );
     if (SERVICE_NAME.test(address))
       throw new InputError(
         `\`${address}\` is a service. Several upstreams need a host and port each.`,
+        addressControl(id),
       );
     if (!/^\d{1,6}$/.test(weight))
-      throw new InputError("Enter each weight as a whole number, such as 10.");
+      throw new InputError("Enter the weight as a whole number, such as 10.", `weight-${id}`);
   }
   if (rows.every((row) => weightOf(row) === 0))
     throw new InputError(
@@ -158,11 +169,12 @@ function withDrainNotes(description, rows) {
 }
 
 /** @param {Draft} draft */
-function healthOptions({ values: { "health-path": path, "health-interval": interval } }) {
+function healthOptions(draft) {
+  const path = draft.read("health-path", parseHealthPath);
   return {
     mode: path ? undefined : "tcp",
-    path: path ? path.replace(/^\/?/, "/") : undefined,
-    interval,
+    path,
+    interval: draft.values["health-interval"],
     // A redirect to the site's own URL would keep a failed upstream down forever.
     followRedirects: false,
   };
@@ -182,8 +194,9 @@ export function serverUrl(text, scheme) {
   if (/^\w+\+unix:\//.test(text)) return text;
   const hasScheme = /^\w+:\/\//.test(text);
   const url = URL.parse(hasScheme ? text : `${text.endsWith(":443") ? "https" : scheme}://${text}`);
-  // A port alone would be read as an IP address.
-  if (!url?.hostname || /[\s,]|^\d+$/.test(text))
+  // A port alone would be read as an IP address, and a scheme with a typo as a hostname.
+  const isMistyped = /[\s,]|^\d+$|^https?(:\/(?!\/)|\/\/)/.test(text);
+  if (isMistyped || !/^([\w.-]+|\[.*\])$/.test(url?.hostname ?? "") || !url)
     throw new InputError(
       `“${text}” is not a hostname or IP address with a port, such as 127.0.0.1:3000.`,
     );

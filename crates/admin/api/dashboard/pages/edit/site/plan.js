@@ -3,7 +3,14 @@
 
 import { member } from "../form.js";
 import { listed, localName, lookUp } from "./catalog.js";
-import { ANY_HOST, formatRule, parseAddress, parseRule, suggestName } from "./hostnames.js";
+import {
+  ANY_HOST,
+  InputError,
+  formatRule,
+  parseAddress,
+  parseRule,
+  suggestName,
+} from "./hostnames.js";
 import { planClone } from "./plan-clone.js";
 import { planDestination } from "./plan-destination.js";
 import { planMiddlewares } from "./plan-middlewares.js";
@@ -91,9 +98,11 @@ async function planAddress(draft) {
   const { site, original, values } = draft;
   draft.oldAddress = site && parseRule(member(site.router.value, "rule") ?? "");
   const isEntered = original || draft.isChanged("address");
-  draft.address = isEntered ? parseAddress(values.address) : draft.oldAddress;
+  draft.address = isEntered ? draft.read("address", parseAddress) : draft.oldAddress;
   if (site && !original) draft.name = site.router.name;
   else if (draft.address) {
+    if (/[@`]/.test(values.name ?? ""))
+      throw new InputError("Enter a name without @ or a backtick, such as shop.", "name");
     const wanted = values.name || suggestName(draft.address);
     draft.name = await draft.freeName("routers", wanted, ["", "-http"]);
   }

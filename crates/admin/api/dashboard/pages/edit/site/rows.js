@@ -7,6 +7,7 @@ import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
 import { drainNote } from "./drain-note.js";
+import { fold } from "./folds.js";
 import { pinField } from "./pin-field.js";
 import { serviceValues } from "./plan-service.js";
 import { SERVICE_NAME, addressControl, enteredUpstreams } from "./plan-upstreams.js";
@@ -40,6 +41,11 @@ export function upstreamFields(context) {
   const interval = check ? (member(check, "interval") ?? "30s") : "10s";
   return [
     rows,
+    h(
+      "small",
+      { class: "drain-help" },
+      "Drain saves weight 0 for this site. Before a reboot, use Drain machine on the Servers page: it covers all sites.",
+    ),
     drainNote(site?.service?.name),
     pinField(context, "pin", site?.service, rows),
     h(
@@ -82,6 +88,7 @@ export function refreshUpstreams(form, values) {
       isSingle ? "Host and port, a URL, or an existing service" : part,
     );
   });
+  form.querySelector(".drain-help")?.toggleAttribute("hidden", isSingle);
   form.querySelector(".health")?.toggleAttribute("hidden", SERVICE_NAME.test(rows[0].address));
 }
 
@@ -94,7 +101,7 @@ export function pathSection(context) {
       router && (onlyServer(service) ?? fullName(member(router.value, "service") ?? ""));
     const upstream = field("Forward to", input(`path-server-${id}`, { ...ADDRESS, value }));
     return [
-      field("Path", input(`path-${id}`, { value: path, placeholder: "/api" })),
+      field("Path", input(`path-${id}`, { value: path, placeholder: "/api", "data-summary": "" })),
       upstream,
       h(
         "label",
@@ -107,15 +114,16 @@ export function pathSection(context) {
   });
   const note =
     "Send a path to another upstream. It keeps the site's access control, features and maintenance mode.";
-  return h(
-    "div",
-    { class: "sheet", role: "group", "aria-label": "Paths" },
-    h("div", {}, h("h2", {}, "Paths"), h("small", {}, note)),
-    site?.paths.some((one) => !parentsOf(one.router.value).length)
-      ? h("p", { class: "notice" }, "Saving turns these paths into child routers of the site.")
-      : null,
+  const isOutdated = site?.paths.some((one) => !parentsOf(one.router.value).length);
+  const node = fold(
+    "Paths",
+    "Other upstreams, such as for /api",
+    h("small", {}, note),
+    isOutdated && h("p", { class: "notice" }, "Saving turns these paths into child routers of the site."),
     rows,
   );
+  node.open = Boolean(isOutdated);
+  return node;
 }
 
 /**

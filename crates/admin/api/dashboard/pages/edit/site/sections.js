@@ -8,6 +8,7 @@ import { member } from "../form.js";
 import { fullName, hasCertificate, localName } from "./catalog.js";
 import { exemptionFields } from "./exemption-fields.js";
 import { ACCESS_CONTROLS, FEATURES } from "./features.js";
+import { fold, refreshFolds } from "./folds.js";
 import { ANY_HOST, formatAddress, parseAddress, parseRule } from "./hostnames.js";
 import { CALLBACK_PATH } from "./plan-middlewares.js";
 import { serviceValues } from "./plan-service.js";
@@ -31,14 +32,16 @@ const TARGETS = [
   ["not-found", "404 page"],
 ];
 
+const FEATURE_IDS = ["waf", "challenge", "cache"];
+const PAGE_IDS = ["maintenance", "outage", "denied", "disabled"];
+
 /** @param {FormContext} context */
 export function sections(context) {
-  /** @type {(title: string, ids: string[], first?: unknown) => HTMLElement} */
-  const switches = (title, ids, first) =>
-    h(
-      "div",
-      { class: "sheet switches", role: "group", "aria-label": title },
-      h("h2", {}, title),
+  /** @type {(title: string, contents: string, ids: string[], first?: unknown) => HTMLElement} */
+  const switches = (title, contents, ids, first) =>
+    fold(
+      title,
+      contents,
       first && h("div", { class: "feature" }, first),
       ids
         .flatMap((id) => FEATURES.filter((one) => one.id === id))
@@ -51,6 +54,8 @@ export function sections(context) {
     "Monitor this site",
     "Request it periodically, and raise an alert if it fails",
     isMonitored,
+    // It is on by default, and would hide what else the section has.
+    null,
   );
   return [
     h(
@@ -61,14 +66,18 @@ export function sections(context) {
       targetFields(context),
       httpsFields(context),
     ),
-    pathSection(context),
-    stagingSection(context),
-    switches("Access control", ACCESS_CONTROLS),
-    switches("Limits", ["bandwidth"], rateLimitFields(context)),
-    switches("Features", ["waf", "challenge", "cache"], monitor),
-    switches("Headers", ["hsts", "headers"]),
-    switches("Maintenance and errors", ["maintenance", "outage", "denied", "disabled"]),
-    advanced(context),
+    h(
+      "div",
+      { class: "sheet folds" },
+      switches("Access control", "Password, single sign-on, IP addresses", ACCESS_CONTROLS),
+      pathSection(context),
+      stagingSection(context),
+      switches("Limits", "Request rate, bandwidth", ["bandwidth"], rateLimitFields(context)),
+      switches("Features", "WAF, bot challenge, cache, monitoring", FEATURE_IDS, monitor),
+      switches("Headers", "HSTS, custom headers", ["hsts", "headers"]),
+      switches("Maintenance", "Notice, error pages, disable", PAGE_IDS),
+      advanced(context),
+    ),
   ];
 }
 
@@ -126,6 +135,7 @@ export function refresh(form, { site, catalog, person }) {
     if (node.dataset.if) node.hidden = !node.dataset.if.split(",").some(holds);
     if (node.dataset.unless) node.hidden = holds(node.dataset.unless);
   }
+  refreshFolds(form);
   const written = member(member(site?.features.sso.own?.value, "oidc"), "redirectUrl");
   const callback = written ?? (address?.path ?? "") + CALLBACK_PATH;
   const scheme = values.https === "none" ? "http" : "https";
@@ -326,7 +336,12 @@ function advanced({ site, isClone, catalog }) {
     h(
       "label",
       { class: "check" },
-      h("input", { type: "checkbox", name: `middleware:${name}`, checked: used.includes(name) }),
+      h("input", {
+        type: "checkbox",
+        name: `middleware:${name}`,
+        checked: used.includes(name),
+        "data-summary": name,
+      }),
       h("span", {}, name, h("small", {}, ` ${catalog.middlewares.get(name)?.type ?? "missing"}`)),
     ),
   );
@@ -339,13 +354,12 @@ function advanced({ site, isClone, catalog }) {
           `Edit ${kind}`,
         )
       : null;
-  return h(
-    "details",
-    { class: "sheet advanced", open: used.length > 0 },
-    h("summary", {}, "Advanced"),
+  return fold(
+    "Advanced",
+    "Other middlewares, the router and service",
     h(
       "div",
-      { class: "more-fields" },
+      { class: "more-fields advanced" },
       boxes.length
         ? h("fieldset", { class: "question" }, h("legend", {}, "Other middlewares"), boxes)
         : null,

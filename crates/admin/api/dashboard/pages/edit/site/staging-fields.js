@@ -6,6 +6,7 @@ import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
 import { parseExemptions } from "./exemption-rule.js";
+import { fold } from "./folds.js";
 import { serversOf, sidesOf } from "./stored.js";
 import { toggle } from "./switches.js";
 
@@ -22,6 +23,7 @@ export function stagingSection({ site, catalog }) {
     value: urls.join(", ") || (target && fullName(target)),
     placeholder: "127.0.0.1:3001",
     list: "servers",
+    "data-summary": "",
   });
   const [kept, moved] = sidesOf(split).map((side) => Number(member(side, "weight") ?? 1));
   const percent = split ? Math.round((100 * moved) / (kept + moved)) : 10;
@@ -35,13 +37,17 @@ export function stagingSection({ site, catalog }) {
     fieldIf(
       "staging-for=share",
       "Percent of users",
-      input("staging-share", { value: percent, inputmode: "numeric" }),
+      input("staging-share", { value: percent, inputmode: "numeric", "data-summary": " % of users" }),
       "A cookie keeps each user on one side. A changed share applies to new users.",
     ),
     fieldIf(
       "staging-for=addresses",
       "Client addresses",
-      input("staging-ranges", { value: ranges, placeholder: "192.0.2.7, 198.51.100.0/24" }),
+      input("staging-ranges", {
+        value: ranges,
+        placeholder: "192.0.2.7, 198.51.100.0/24",
+        "data-summary": " as testers",
+      }),
       `Ferrovia sees you as ${catalog.clientAddress}.`,
     ),
     toggle(
@@ -49,6 +55,7 @@ export function stagingSection({ site, catalog }) {
       "Check staging",
       "Use production while staging is down",
       Boolean(failover),
+      null,
     ),
     fieldIf(
       "staging-health",
@@ -58,20 +65,11 @@ export function stagingSection({ site, catalog }) {
     ),
   ];
   const text = "Both sides have the site's access control. Paths keep their upstreams";
-  return h(
+  const feature = h(
     "div",
-    {
-      class: "sheet switches",
-      role: "group",
-      "aria-label": "Staging",
-      "data-if": "target=upstream",
-    },
-    h("h2", {}, "Staging"),
-    h(
-      "div",
-      { class: "feature" },
-      toggle("staging", "Try a release on some users", text, Boolean(target)),
-      h("div", { class: "settings", "data-if": "staging" }, settings),
-    ),
+    { class: "feature" },
+    toggle("staging", "Try a release on some users", text, Boolean(target), null),
+    h("div", { class: "settings", "data-if": "staging" }, settings),
   );
+  return h("div", { "data-if": "target=upstream" }, fold("Staging", "Try a new release", feature));
 }

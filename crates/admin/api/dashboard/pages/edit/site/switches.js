@@ -2,6 +2,7 @@
 // Renders the switches of the site form, each with its settings below.
 
 import { h } from "../../../dom.js";
+import { several } from "../../../format.js";
 import { page } from "../../../parts.js";
 import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
@@ -17,14 +18,15 @@ const RULE_RELEASES = "https://github.com/coreruleset/coreruleset/releases";
  * @param {string} title
  * @param {string | null} text
  * @param {boolean} checked
+ * @param {string | null} [summary] Stands for the switch in its folded section.
  * @returns {HTMLElement}
  */
-export const toggle = (name, title, text, checked) =>
+export const toggle = (name, title, text, checked, summary = title) =>
   h(
     "label",
     { class: "toggle" },
     h("span", {}, title, text ? h("small", {}, text) : null),
-    h("input", { type: "checkbox", role: "switch", name, checked }),
+    h("input", { type: "checkbox", role: "switch", name, checked, "data-summary": summary }),
   );
 
 /**
@@ -56,7 +58,11 @@ export function featureSwitch(feature, { site, catalog, person }) {
         id === "login" ? userFields(listAt(written, "users")) : null,
         id === "waf" && !own && person.hasWafRules === false ? missingRules() : null,
         messageField(feature, site?.features[id] ?? {}),
-        options.map((option) => optionField(`${id}-${option.key}`, option, written)),
+        options.map((option) =>
+          option.type === "addressLists"
+            ? listChoices(`${id}-${option.key}`, option.label, listAt(written, option.key), catalog)
+            : optionField(`${id}-${option.key}`, option, written),
+        ),
         id === "sso" ? h("small", { "data-note": "callback" }) : null,
       ),
       details
@@ -114,6 +120,31 @@ function optionField(name, { key, label, initial, placeholder, hint, type, choic
     isLong ? h("textarea", { name, rows: 5 }, value) : input(name, { value, placeholder }),
     hint,
   );
+}
+
+/**
+ * Offers the defined address lists, and those that the middleware names already.
+ * @param {string} name
+ * @param {string} label
+ * @param {string[]} chosen
+ * @param {import("./catalog.js").Catalog} catalog
+ */
+function listChoices(name, label, chosen, { addressLists }) {
+  const control = h("input", { type: "hidden", name, value: chosen.join(", ") });
+  const names = [...new Set([...chosen, ...addressLists.map((one) => one.name)])];
+  if (!names.length) return control;
+  const boxes = names.map((value) =>
+    h("input", { type: "checkbox", value, checked: chosen.includes(value) }),
+  );
+  const input = () => (control.value = names.filter((_, at) => boxes[at].checked).join(", "));
+  const rows = names.map((one, at) => {
+    const list = addressLists.find((defined) => defined.name === one);
+    const state = !list ? "not defined" : list.errors.length ? "failing" : several(list.size, "range");
+    return h("label", { class: "check" }, boxes[at], h("span", {}, one, h("small", {}, ` ${state}`)));
+  });
+  const link = h("a", { href: page(["address-lists"]), target: "_blank" }, "Status of the lists");
+  const legend = h("legend", {}, label);
+  return h("fieldset", { class: "field", input }, legend, control, rows, h("small", {}, link));
 }
 
 /** @param {string[]} users */
