@@ -15,6 +15,7 @@ mod access_log_masking;
 pub mod browser;
 pub mod certificates;
 pub mod client;
+pub mod firefox;
 mod host_prerequisites;
 pub mod http1_reader;
 pub mod http2_frames;

@@ -12,6 +12,7 @@ mod cluster_files;
 mod cluster_fixture;
 mod cluster_objects;
 mod cluster_users;
+mod headlines;
 mod history_commands;
 mod host_restrictions;
 mod large_preview;

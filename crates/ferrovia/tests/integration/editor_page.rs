@@ -6,6 +6,8 @@ mod machine_drain;
 mod notifications;
 mod recorded_sites;
 mod settings;
+mod site_fields;
+mod site_history;
 mod site_options;
 mod site_routing;
 mod site_staging;
@@ -50,12 +52,7 @@ impl Desk {
 
     /// Follows the link in the log, and becomes the first owner.
     fn begin(&mut self) {
-        eventually("the setup link", || self.site.log().contains("editor?first="));
-        let log = self.site.log();
-        let key = log.split("editor?first=").nth(1).expect("a link in the log");
-        let key: String =
-            key.chars().take_while(|it| it.is_ascii_alphanumeric() || "-_".contains(*it)).collect();
-        self.open(&format!("editor?first={key}"));
+        self.open(&format!("editor?first={}", setup_key(&self.site)));
         self.browser.wait_for_text("Create admin account");
         self.type_in(&["ann", "correct horse"]);
         self.browser.press_key("Enter");
@@ -95,6 +92,7 @@ impl Desk {
             json!(label)
         );
         self.browser.wait_for(&format!("Boolean({field})"));
+        self.browser.evaluate(&format!("{field}.closest('.fold')?.setAttribute('open', '')"));
         self.browser.evaluate(&format!("{field}.select()"));
         match text {
             "" => {
@@ -118,6 +116,14 @@ impl Desk {
     fn file(&self, name: &str) -> String {
         fs::read_to_string(self.site.dynamic_dir().join(name)).unwrap_or_default()
     }
+}
+
+/// Returns the key of the setup link in the log.
+fn setup_key(proxy: &RunningProxy) -> String {
+    eventually("the setup link", || proxy.log().contains("editor?first="));
+    let log = proxy.log();
+    let key = log.split("editor?first=").nth(1).expect("a link in the log");
+    key.chars().take_while(|it| it.is_ascii_alphanumeric() || "-_".contains(*it)).collect()
 }
 
 const SHOP: &str = "\
@@ -155,7 +161,7 @@ fn https_site_with_basic_auth_can_be_created_by_keyboard() {
     desk.type_in(&["photos.home.localhost", "127.0.0.1:1"]);
     // The certificate that fits is chosen.
     desk.browser.wait_for("document.activeElement.form.elements.https.value === 'own'");
-    for key in ["Tab"; 8].into_iter().chain([" ", "Tab"]) {
+    for key in ["Tab"; 5].into_iter().chain(["Enter", "Tab", " ", "Tab"]) {
         desk.browser.press_key(key);
     }
     desk.type_in(&["kim", "correct horse"]);
@@ -214,9 +220,11 @@ fn form_edit_changes_one_line_and_can_be_undone() {
 
     desk.open("editor/history");
     desk.browser.wait_for("document.querySelectorAll('.history > li').length === 2");
-    desk.browser.wait_for_text("Changed router r (priority).");
+    desk.browser.wait_for_text("Changed the settings of store.test.");
+    desk.click_on("[href$='history/2']");
     desk.press("Undo");
     desk.browser.wait_for_text("Reverted change 2");
+    desk.click_on("[href$='history/3']");
     desk.press("Undo");
     desk.browser.wait_for_text("Reverted change 3");
 }
@@ -385,11 +393,13 @@ fn pages() -> Vec<(String, &'static str)> {
         ("editor".to_owned(), "Access control"),
         ("sites".to_owned(), "1 site"),
         ("sites/h".to_owned(), "View requests"),
-        ("editor/sites/r%40file".to_owned(), "reset a password"),
+        ("editor/sites/r%40file".to_owned(), "Basic authentication"),
         (format!("editor/sites/{hostile}"), "custom rule"),
         ("editor/files".to_owned(), "r.yml"),
         ("editor/files/r.yml?line=3&column=5".to_owned(), "Line 3, column 5"),
         ("editor/history".to_owned(), "Undo"),
+        ("editor/history/1".to_owned(), "Preview: changed the text"),
+        ("address-lists".to_owned(), "No address lists."),
         ("settings".to_owned(), "Allowed hosts"),
         ("settings/certificates".to_owned(), "No DNS providers yet."),
         ("settings/backup".to_owned(), "Your password"),
@@ -444,6 +454,8 @@ fn every_page_fits_a_phone_is_accessible_and_escapes_html() {
             desk.open(&page);
             desk.browser.wait_for_text(text);
             desk.browser.wait_for("!document.querySelector('[aria-busy=true]')");
+            desk.browser
+                .evaluate("document.querySelectorAll('.fold').forEach((one) => one.open = true)");
             let found = desk.browser.evaluate(
                 "axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
                     .filter(({ impact }) => impact === 'serious' || impact === 'critical')

@@ -3,7 +3,8 @@ use std::time::{Duration, SystemTime};
 
 use http::{HeaderValue, Method, StatusCode};
 use telemetry::{
-    AccessRecord, ClientRecord, FailedAttempt, MatchedRouterRecord, ReasonCode, RequestObserver,
+    AccessRecord, ClientRecord, FailedAttempt, MatchedRouterRecord, OriginBodyProgress,
+    OriginResponseRecord, ReasonCode, RequestObserver,
 };
 
 use crate::redaction::append_host_and_path;
@@ -47,6 +48,40 @@ fn kept(host: &str, path: &str) -> String {
     let mut text = Vec::new();
     append_host_and_path(&mut text, host.as_bytes(), path.as_bytes());
     String::from_utf8(text).expect("UTF-8")
+}
+
+#[test]
+fn median_to_the_head_ignores_streams_and_old_requests_and_groups_ids() {
+    let served = |path: &str, age: u64, head_millis: u64, seconds: u64| {
+        let mut record = record("a", path, 200);
+        record.duration = Duration::from_secs(seconds);
+        record.wall_started_at -= Duration::from_secs(age + seconds);
+        record.origin = Some(OriginResponseRecord {
+            is_unreported_call: false,
+            started_at: record.started_at,
+            head_duration: Duration::from_millis(head_millis),
+            duration: record.duration,
+            status: StatusCode::OK,
+            content_length: None,
+            body_bytes: 0,
+            pending_body: OriginBodyProgress::Nothing,
+            headers: None,
+        });
+        record
+    };
+    let snapshot = logged(&[
+        (served("/product/1", 600, 900, 1), 9),
+        (served("/product/2", 0, 2, 60), 2),
+        (served("/product/3", 0, 30_000, 30), 1),
+    ]);
+    let timings = Search::new(&snapshot, &RequestFilter::default(), &|_| true).path_timings();
+    let [((_, path), timing)] = &timings[..] else { panic!("one group") };
+    assert_eq!((path.as_str(), timing.count), ("/product/{id}", 12));
+    assert_eq!(
+        (timing.median_head, timing.longest.as_secs()),
+        (Some(Duration::from_millis(2)), 60)
+    );
+    assert_eq!(count_path(&snapshot, path), 12);
 }
 
 #[test]

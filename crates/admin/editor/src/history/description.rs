@@ -31,6 +31,8 @@ impl Description {
         let sites = edits
             .iter()
             .flat_map(|edit| edit.phrases.iter().map(|phrase| (*phrase, edit.address.to_string())));
+        // Two routers may have the same hostname.
+        let sites = BTreeSet::from_iter(sites).into_iter();
         let parts = [join(sites), join(others.map(|(clause, _)| clause.clone()))];
         Self {
             headline: Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join("; "),

@@ -34,7 +34,10 @@ fn history_commands_list_changes_and_undo_only_what_is_unchanged() {
     run(&stage, "undo 2").expect("an undo");
     assert_eq!(stage.0.get("r", "/").1, "first");
     let table = run(&stage, "list").expect("a list");
-    assert!(table.contains("command line  reverted change 2"), "{table}");
+    assert!(
+        table.contains("command line  reverted change 2: changed the upstream of r"),
+        "{table}"
+    );
     let listed: Vec<Value> =
         serde_json::from_str(&run(&stage, "list --json").expect("a list")).expect("JSON");
     assert_eq!(listed, stage.history());

@@ -80,6 +80,7 @@ fn path_added_in_the_site_form_uses_its_own_upstream_and_inherits_auth() {
     let (_api, address, log) = upstream();
     let statuses = |desk: &Desk| ["/api/users", "/apiary"].map(|it| desk.site.get(HOST, it).0);
     desk.reopen_site("r");
+    desk.click_on("[aria-label=Paths] summary");
     desk.press("Add path");
     desk.type_in(&["/api", &address]);
     desk.click_on("[name=path-strip-0]");
@@ -197,7 +198,7 @@ fn a_redirect_site_keeps_the_path_and_cannot_loop() {
 fn save_completes_after_navigating_away_and_slow_page_shows_a_loading_state() {
     let Some(mut desk) = start(SHOP) else { return };
     for (range, outcome, status) in
-        [("nonsense", "was not saved", "502"), ("10.0.0.0/8", "was saved", "403")]
+        [("10.0.0.0/33", "was not saved", "502"), ("10.0.0.0/8", "was saved", "403")]
     {
         desk.reopen_site("r");
         desk.hold_requests("edit/preview");
@@ -215,5 +216,5 @@ fn save_completes_after_navigating_away_and_slow_page_shows_a_loading_state() {
     desk.open("editor/history");
     desk.browser.wait_for_text("Loading…");
     desk.browser.evaluate("release()");
-    desk.browser.wait_for_text("Added middleware r-from; changed router r (middlewares).");
+    desk.browser.wait_for_text("Added an IP allowlist to shop.localhost.");
 }

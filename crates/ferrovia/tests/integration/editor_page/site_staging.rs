@@ -103,6 +103,11 @@ fn listed_address_gets_production_while_staging_is_down_and_promote_moves_all() 
     desk.browser.wait_for_text("refuses connections.");
     desk.save_site();
     eventually("production", || desk.visit("/", "").0 == "old");
+    desk.open("editor/sites/r%40file/promote");
+    desk.browser.wait_for_text("Staging is failing");
+    desk.browser.wait_for("document.querySelector('.panel .main').disabled");
+    desk.click_on("[name=confirm-failing]");
+    desk.browser.wait_for_text("Preview: promoted staging of shop.localhost.");
 
     desk.reopen_site("r");
     desk.fill("Staging upstream", &new.address().to_string());

@@ -11,7 +11,9 @@ const TUNED: &str = include_str!("tuned.yml");
 
 impl Desk {
     pub(super) fn click_on(&mut self, selector: &str) {
+        let fold = format!("document.querySelector({})?.closest('.fold')", json!(selector));
         self.browser.click_when_present(selector);
+        self.browser.evaluate(&format!("{fold}?.setAttribute('open', '')"));
     }
 
     pub(super) fn reopen_site(&mut self, name: &str) {

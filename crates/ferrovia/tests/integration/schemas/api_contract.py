@@ -107,6 +107,7 @@ for change in [{"upload": upload}, {"path": ["http", "routers", "new"], "value":
     applied = call("POST /api/edit/apply", {"changes": [change]})
     assert applied, problems
 call("POST /api/edit/history/{id}/keep", {}, id=applied.get("id", applied["number"]))
+call("POST /api/edit/history/{id}/preview", {}, id=applied.get("id", applied["number"]))
 call("POST /api/edit/history/{id}/undo", {}, id=applied.get("id", applied["number"]))
 # A success needs a cluster. Its types are those of `apply` and `users`.
 call("POST /api/edit/sync", {"files": ["r.yml"]}, fails_with=400)
@@ -143,7 +144,7 @@ call("POST /api/certificates/orders", {"resolver": "customers", "domains": ["cus
 call("DELETE /api/certificates/orders?domain=customer.localhost")
 call("PUT /api/providers/rest", {"http": {"middlewares": {"zip": {"compress": {}}}}})
 call("GET /api/traffic/history?site=shop.localhost&days=2")
-call("GET /api/edit/files?file=r.yml")
+call("GET /api/edit/files?file=r.yml&site=r")
 call("GET /api/sites/{hostname}", hostname="unknown", fails_with=404)
 for path in ["alerts", "diagnostics", "journal", "traffic/routers", "search?search=r"]:
     wait_for(f"GET /api/{path}")
