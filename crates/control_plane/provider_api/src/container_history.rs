@@ -45,6 +45,17 @@ pub enum ContainerEvent {
     Removed,
 }
 
+impl ContainerEvent {
+    /// Podman 4.3 announces no stop, so an exit by a stop signal is the only sign of one.
+    #[must_use]
+    pub fn on_podman(self) -> Self {
+        match self {
+            Self::Exited(code) if STOP_SIGNAL_CODES.contains(&code) => Self::StopRequested,
+            event => event,
+        }
+    }
+}
+
 /// A container's state in the daemon's list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ContainerPhase {
@@ -261,6 +272,15 @@ mod tests {
         check(&[Exited(137), StopRequested], 99, Inactive, "");
         check(&[StopRequested], 0, Unhealthy, "");
         check(&[Exited(0)], 0, Inactive, "");
+    }
+
+    #[test]
+    fn exit_by_a_stop_signal_is_a_stop_only_on_podman() {
+        check(&[Exited(143).on_podman()], 99, Inactive, "");
+        // The list may show the exit before its event.
+        check(&[Exited(143), Exited(143).on_podman()], 99, Inactive, "");
+        check(&[Exited(137).on_podman()], 99, Inactive, "exited with code 137");
+        check(&[Exited(143)], 99, Inactive, "exited with code 143");
     }
 
     #[test]
