@@ -175,7 +175,7 @@ impl CheckTarget {
 
     /// Maps findings to lines in the input files, and drops those that depend on unavailable parts.
     pub(crate) fn locate_and_filter(&self, diagnostics: &mut Vec<Diagnostic>) {
-        diagnostics.retain(|finding| self.unavailable_sources.is_conclusive(finding));
+        self.unavailable_sources.retain_conclusive(diagnostics);
         if let Some(compose) = &self.compose {
             compose.locate_diagnostics(diagnostics);
         }

@@ -95,17 +95,22 @@ impl UnavailableSources {
         names
     }
 
-    /// Returns `true` if a finding holds regardless of the unavailable parts: certificates,
+    /// Keeps the findings that hold regardless of the unavailable parts: certificates,
     /// authentication and container files.
-    pub(crate) fn is_conclusive(&self, finding: &Diagnostic) -> bool {
-        let needs_all = ["host-without-certificate", "open-api", "unused-certificate"];
-        let knows_all = !self.lacks_static_config && self.providers.is_empty();
-        let is_of_machine = match finding.cause() {
+    pub(crate) fn retain_conclusive(&self, findings: &mut Vec<Diagnostic>) {
+        let is_of_machine = |finding: &Diagnostic| match finding.cause() {
             Some(Cause::Io { kind: ErrorKind::NotFound, .. }) => finding.code != "unreadable-file",
             cause => cause == Some(&Cause::Environment),
         };
-        (knows_all || !needs_all.contains(&finding.code))
-            && !(self.is_containerized && is_of_machine)
+        let count = findings.len();
+        findings.retain(|finding| !(self.is_containerized && is_of_machine(finding)));
+        let knows_objects = !self.lacks_static_config && self.providers.is_empty();
+        let knows_files = findings.len() == count;
+        findings.retain(|finding| match finding.code {
+            "host-without-certificate" => knows_objects && knows_files,
+            "open-api" | "unused-certificate" => knows_objects,
+            _ => true,
+        });
     }
 }
 

@@ -51,6 +51,34 @@ services:
 ";
 
 #[test]
+fn files_of_the_container_give_a_correct_project_no_warning() {
+    let compose = "\
+services:
+  proxy:
+    image: ferrovia
+    user: '0'
+    command:
+      - --entryPoints.websecure.address=:443
+      - --providers.docker.exposedByDefault=false
+      - --providers.file.directory=/public
+      - --certificatesResolvers.le.acme.tlsChallenge
+      - --certificatesResolvers.le.acme.email=ann@example.org
+    volumes: [./public:/public, state:/var/lib/ferrovia]
+  app:
+    image: nextcloud
+    labels:
+      - traefik.enable=true
+      - traefik.http.routers.cloud.rule=Host(`cloud.example.org`)
+      - traefik.http.routers.cloud.tls=true
+      - traefik.http.services.cloud.loadbalancer.server.port=80
+volumes: {state: {}}
+";
+    let tls = "tls: {certificates: [{certFile: /public/own.pem, keyFile: /run/secrets/own}]}";
+    let files = [("compose.yml", compose), ("public/tls.yml", tls)];
+    check(&files, &["compose.yml"], 0, &["!not in a volume", "!no certificate matches"]);
+}
+
+#[test]
 fn compose_file_may_reference_objects_of_an_external_proxy() {
     let texts = [
         "compose.yml, without the proxy's static configuration: no errors, no warnings; 3 routers, 3 services,",

@@ -65,8 +65,7 @@ fn check_socket_access(
     let providers = &configuration.providers;
     let asks = providers.docker.is_some() || providers.swarm.is_some();
     let has_socket = service.volumes.keys().any(|path| path.ends_with("docker.sock"));
-    let image = service.image.split(['@', ':']).next().unwrap_or_default();
-    let is_own = image.rsplit('/').next() == Some("ferrovia");
+    let is_own = has_own_image(service);
     (asks && has_socket && is_own && service.user.is_empty() && !service.has_group_add).then(|| {
         let message = "its user cannot access the Docker socket, so no containers are discovered";
         let hint = "add user: \"0\", or group_add with the ID of the socket's group";
@@ -79,11 +78,12 @@ fn check_acme_storage(
     service: &Service,
     configuration: &StaticConfiguration,
 ) -> Vec<MessageAndHint> {
+    let working_directory = Path::new(if has_own_image(service) { STATE_DIRECTORY } else { "/" });
     let resolvers = configuration.certificates_resolvers.iter();
     let lost = resolvers.filter_map(|(name, resolver)| {
-        let storage = Path::new("/").join(&resolver.acme.as_ref()?.storage);
+        let storage = working_directory.join(&resolver.acme.as_ref()?.storage);
         let lasts = |directory: &Path| {
-            service.volumes.contains_key(directory) || directory == Path::new("/var/lib/ferrovia")
+            service.volumes.contains_key(directory) || directory == Path::new(STATE_DIRECTORY)
         };
         (!storage.ancestors().any(lasts)).then(|| {
             let storage = storage.display();
@@ -95,3 +95,12 @@ fn check_acme_storage(
     });
     lost.collect()
 }
+
+/// Returns `false` for the drop-in image too, which behaves as Traefik's.
+fn has_own_image(service: &Service) -> bool {
+    let image = service.image.split(['@', ':']).next().unwrap_or_default();
+    image.rsplit('/').next() == Some("ferrovia")
+}
+
+/// A volume of the images, and the working directory of the image `ferrovia`.
+const STATE_DIRECTORY: &str = "/var/lib/ferrovia";
