@@ -127,7 +127,7 @@ impl Executable {
         command.envs(last_good.map(|directory| (LAST_GOOD_DIR_ENV, directory)));
         let (child, stream) = self.spawn(command, sockets, supervisor_channel)?;
         let mut starting = ChildGuard(Some(child));
-        tokio::task::spawn_blocking(move || wait_until_serving(&stream)).await??;
+        tokio::task::spawn_blocking(move || wait_until_serving(&stream, START_TIMEOUT)).await??;
         starting.0.take().context("missing child process")
     }
 }
@@ -145,12 +145,15 @@ impl Drop for ChildGuard {
 }
 
 /// Waits for the child's readiness byte.
-fn wait_until_serving(child: &UnixStream) -> anyhow::Result<()> {
-    child.set_read_timeout(Some(START_TIMEOUT))?;
+fn wait_until_serving(child: &UnixStream, timeout: Duration) -> anyhow::Result<()> {
+    child.set_read_timeout(Some(timeout))?;
     let mut word = [0];
     match std::io::Read::read(&mut &*child, &mut word) {
         Ok(1) => Ok(()),
         Ok(_) => bail!("the new process exited; see its last log lines for the cause"),
+        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+            bail!("the new process did not become ready within {} s", timeout.as_secs())
+        }
         Err(error) => Err(error).context("the new process did not become ready"),
     }
 }
@@ -363,3 +366,15 @@ pub(crate) const SUPERVISOR_SOCKET: &str = "";
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than the signal debounce time.
 const LATE_SIGNAL_WINDOW: Duration = Duration::from_millis(150);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silent_new_process_is_reported_as_a_timeout() {
+        let (own, _child) = UnixStream::pair().expect("sockets");
+        let error = wait_until_serving(&own, Duration::from_millis(1)).expect_err("a timeout");
+        assert_eq!(format!("{error:#}"), "the new process did not become ready within 0 s");
+    }
+}

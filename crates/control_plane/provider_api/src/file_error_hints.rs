@@ -26,17 +26,24 @@ pub fn add_fix_hint(diagnostic: &mut Diagnostic) {
 
 fn fix_hint(kind: io::ErrorKind, path: &Path, place: Option<&SourceLocation>) -> Option<String> {
     match kind {
-        io::ErrorKind::PermissionDenied => permission_hint(path),
+        io::ErrorKind::PermissionDenied => {
+            let has_tools =
+                ["/bin/chgrp", "/usr/bin/chgrp"].iter().any(|it| Path::new(it).exists());
+            permission_hint(path, system::effective_uid_gid(), has_tools)
+        }
         io::ErrorKind::NotFound => relative_path_hint(path, place, &std::env::current_dir().ok()?),
         _ => None,
     }
 }
 
 /// Returns a hint with the command that lets this process read a file.
-fn permission_hint(path: &Path) -> Option<String> {
-    let (user, group) = system::effective_uid_gid();
-    // Root is denied for other reasons. Where users have no names, as in containers, these commands
-    // are not available.
+fn permission_hint(path: &Path, (user, group): (u32, u32), has_tools: bool) -> Option<String> {
+    if user != 0 && !has_tools {
+        return Some(format!(
+            "Ferrovia runs as the user ID {user}; let it read the file on the host"
+        ));
+    }
+    // Root is denied for other reasons.
     let user = lookup_name_by_id("/etc/passwd", user).filter(|_| user != 0)?;
     let group = shell::quote(&lookup_name_by_id("/etc/group", group)?);
     let closed = first_inaccessible(&std::path::absolute(path).ok()?, SYMLINKS_MAX);
@@ -148,6 +155,15 @@ mod tests {
         let missing = Cause::io("/users", &io::ErrorKind::NotFound.into());
         assert_eq!(hint("it is gone", Some(missing)).as_deref(), Some("check the path"));
         assert_eq!(hint("open /users: no such file or directory", None), None);
+    }
+
+    #[test]
+    fn hint_in_an_image_without_tools_names_the_user_id() {
+        let hint = |user| permission_hint(Path::new("/run/secrets/users"), (user, user), false);
+        assert!(
+            hint(65532).is_some_and(|it| it.contains("user ID 65532") && !it.contains("chgrp"))
+        );
+        assert_eq!(hint(0), None);
     }
 
     #[test]

@@ -84,7 +84,15 @@ impl Linter<'_> {
         {
             let root = &files.root;
             let message = format!("{root} is not a directory, so every request gets a 404");
-            let hint = "correct the path, or create the directory";
+            let hint = match ["/home", "/root", "/tmp"]
+                .iter()
+                .any(|it| Path::new(root).starts_with(it))
+            {
+                true => {
+                    "correct the path, or use /srv: the systemd unit hides /home, /root and /tmp"
+                }
+                false => "correct the path, or create the directory",
+            };
             self.report("missing-folder", id, "files.root", message, hint);
         }
         if let Some(weighted) = &service.weighted
