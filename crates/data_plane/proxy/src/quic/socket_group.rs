@@ -94,6 +94,17 @@ impl SocketGroup {
         workers: usize,
         sharing: PortSharing,
     ) -> io::Result<Self> {
+        Self::open_with(address, workers, sharing, |first, count| {
+            system::steer_packets(first, count)
+        })
+    }
+
+    fn open_with(
+        address: SocketAddr,
+        workers: usize,
+        sharing: PortSharing,
+        steer_packets: fn(&Socket, u32) -> io::Result<()>,
+    ) -> io::Result<Self> {
         if sharing == PortSharing::NoMatch {
             // Probe with an exclusive bind. Otherwise another process of the same user would
             // silently share the port and take packets.
@@ -102,13 +113,17 @@ impl SocketGroup {
         // Order matters, because the kernel identifies the sockets by index.
         let count = if system::HAS_PACKET_STEERING { workers.clamp(1, SOCKETS_MAX) } else { 1 };
         let shares = system::SHARES_PORTS_SAFELY || sharing != PortSharing::NoMatch;
-        let sockets = (0..count).map(|_| bind(address, shares)).collect::<io::Result<Vec<_>>>()?;
+        let mut sockets =
+            (0..count).map(|_| bind(address, shares)).collect::<io::Result<Vec<_>>>()?;
         // With other processes on the port, indexes change as they come and go. The kernel then
         // hashes the client address instead.
         if let [first, _, ..] = &sockets[..]
             && sharing != PortSharing::Anybody
+            && let Err(error) = steer_packets(first, sockets.len() as u32)
         {
-            system::steer_packets(first, sockets.len() as u32)?;
+            // As under QEMU's user mode, with which Docker runs images of other architectures.
+            tracing::warn!(%address, %error, "failed to steer packets, so HTTP/3 uses one core");
+            sockets.truncate(1);
         }
         let sockets = sockets.into_iter().map(OwnedFd::from).collect();
         Ok(Self::new(sockets, 0, Vec::new()))
@@ -249,6 +264,16 @@ mod tests {
     use std::net::{Ipv4Addr, UdpSocket};
 
     use super::*;
+
+    #[test]
+    fn system_that_cannot_steer_packets_gets_one_socket() {
+        let free = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+        let address = free.local_addr().expect("an address");
+        drop(free);
+        let refuse = |_: &Socket, _| Err(io::ErrorKind::Unsupported.into());
+        let group = SocketGroup::open_with(address, 3, PortSharing::NoMatch, refuse);
+        assert_eq!(group.expect("a group").sockets.len(), 1);
+    }
 
     #[test]
     fn shared_port_keeps_client_packets_on_one_socket() {
