@@ -5,7 +5,11 @@ use std::process::Command;
 use testkit::proxy_builder::ProxyBuilder;
 use testkit::running_proxy::RunningProxy;
 
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_ferrovia");
+/// `FERROVIA_TEST_BINARY` names another build, such as the static one.
+pub(crate) const BINARY: &str = match option_env!("FERROVIA_TEST_BINARY") {
+    Some(path) => path,
+    None => env!("CARGO_BIN_EXE_ferrovia"),
+};
 
 /// Returns a builder that starts the proxy.
 pub(crate) fn ferrovia() -> ProxyBuilder {

@@ -18,7 +18,7 @@ use testkit::temp_dir::TempDir;
 use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
 use testkit::wait::eventually;
 
-use crate::binary::{BINARY, ferrovia};
+use crate::binary::ferrovia;
 
 fn with_proxy_protocol() -> ProxyBuilder {
     ferrovia().web(json!({"proxyProtocol": {"trustedIPs": ["127.0.0.1"]}}))
@@ -139,7 +139,7 @@ impl Drop for CrowdSec {
 
 /// A program in the path, or where `scripts/test --install` unpacks it.
 fn installed(name: &str) -> PathBuf {
-    let target = Path::new(BINARY).parent().and_then(Path::parent);
+    let target = Path::new(env!("CARGO_BIN_EXE_ferrovia")).parent().and_then(Path::parent);
     let unpacked = target.map(|target| target.join("tools/crowdsec/usr/bin").join(name));
     unpacked.filter(|path| path.exists()).unwrap_or_else(|| name.into())
 }
