@@ -5,18 +5,17 @@
 
 mod address;
 mod changes;
-mod features;
 mod reader;
 mod references;
 pub(crate) mod roles;
 
 use std::collections::BTreeMap;
 
+pub use config::dynamic::SiteFeature;
 use serde::Serialize;
 
 pub use self::address::SiteAddress;
 pub use self::changes::{SiteEdit, compare};
-pub use self::features::SiteFeature;
 pub use self::reader::SiteReader;
 pub use self::roles::{description_marks, is_marked_monitored, is_staging_router};
 

@@ -178,7 +178,7 @@ impl SiteReader {
         let name = format!("{site}{REDIRECT_SUFFIX}");
         let router = self.router(&name).filter(|it| it.rule == root.rule)?;
         let first = self.middleware(local_name(router.middlewares.first()?))?;
-        (first.redirect_scheme.as_ref()?.scheme == "https").then_some(name)
+        first.redirects_to_https().then_some(name)
     }
 
     /// Returns the service of production, and staging.

@@ -19,6 +19,7 @@ mod limits;
 mod local_resource_policy;
 mod paths;
 mod responses;
+mod site_features;
 mod waf;
 
 use std::sync::Arc;
@@ -58,6 +59,7 @@ pub use self::responses::{
     ErrorPage, FilterRequest, LocationRewriteRule, ReplaceText, ReplaceTextRule, Respond,
     RewriteLocation,
 };
+pub use self::site_features::SiteFeature;
 pub use self::waf::{Waf, WafBodyLimit, WafExclusion};
 
 use super::{

@@ -1,7 +1,8 @@
 //! The purpose that a middleware has for a site.
 
-use config::dynamic::{Headers, Middleware};
 use serde::Serialize;
+
+use super::{Headers, Middleware};
 
 /// A switch of the site form. Its name is the suffix of the middleware that the form creates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
