@@ -81,16 +81,29 @@ pub fn drop_incoming_packets(socket: &impl AsFd, drops: bool) -> io::Result<()> 
     socket2::SockRef::from(socket).attach_filter(&[filter])
 }
 
+/// QEMU's user mode, with which Docker runs foreign images, cuts every TCP option to an `int`.
+fn are_tcp_options_cut() -> bool {
+    static ARE_CUT: LazyLock<bool> = LazyLock::new(|| {
+        let socket = Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
+        socket.and_then(|it| it.tcp_congestion()).is_ok_and(|name| name.len() <= size_of::<i32>())
+    });
+    *ARE_CUT
+}
+
 /// Reads the delivery state from `TCP_INFO`.
 ///
 /// # Errors
-/// If it is not a TCP socket.
+/// If it is not a TCP socket, or under an emulator that lacks the option.
 pub fn tcp_delivery(socket: &impl AsFd) -> io::Result<crate::TcpDelivery> {
     use nix::{getsockopt_impl, libc, sockopt_impl};
     // The start of `struct tcp_info`. Its length depends on the kernel, which truncates it.
     sockopt_impl!(TcpInfo, GetOnly, libc::IPPROTO_TCP, libc::TCP_INFO, [u32; 18]);
     const TCP_CA_LOSS: u8 = 4;
 
+    // `nix` panics on a short value.
+    if are_tcp_options_cut() {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
     let words = nix::sys::socket::getsockopt(socket, TcpInfo)?;
     let [_state, ca_state, retransmits, probes] = words[0].to_ne_bytes();
     let [backoff, ..] = words[1].to_ne_bytes();
