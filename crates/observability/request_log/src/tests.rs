@@ -58,7 +58,7 @@ fn median_to_the_head_ignores_streams_and_old_requests_and_groups_ids() {
         record.wall_started_at -= Duration::from_secs(age + seconds);
         record.origin = Some(OriginResponseRecord {
             is_unreported_call: false,
-            started_at: record.started_at,
+            started_at: record.started_at + Duration::from_millis(5),
             head_duration: Duration::from_millis(head_millis),
             duration: record.duration,
             status: StatusCode::OK,
@@ -71,15 +71,18 @@ fn median_to_the_head_ignores_streams_and_old_requests_and_groups_ids() {
     };
     let snapshot = logged(&[
         (served("/product/1", 600, 900, 1), 9),
+        (served("/report", 600, 2000, 2), 1),
         (served("/product/2", 0, 2, 60), 2),
         (served("/product/3", 0, 30_000, 30), 1),
     ]);
-    let timings = Search::new(&snapshot, &RequestFilter::default(), &|_| true).path_timings();
-    let [((_, path), timing)] = &timings[..] else { panic!("one group") };
+    let mut timings = Search::new(&snapshot, &RequestFilter::default(), &|_| true).path_timings();
+    timings.sort_by_key(|(_, timing)| timing.median_head);
+    let [((_, path), timing), (_, rare)] = &timings[..] else { panic!("two groups") };
+    assert_eq!(rare.median_head, Some(Duration::from_millis(5 + 2000)));
     assert_eq!((path.as_str(), timing.count), ("/product/{id}", 12));
     assert_eq!(
         (timing.median_head, timing.longest.as_secs()),
-        (Some(Duration::from_millis(2)), 60)
+        (Some(Duration::from_millis(5 + 2)), 60)
     );
     assert_eq!(count_path(&snapshot, path), 12);
 }

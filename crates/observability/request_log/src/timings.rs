@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 use std::hash::Hash;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use foldhash::HashMap;
 
-use crate::batch::LoggedRequest;
+use crate::batch::{Entry, LoggedRequest, UpstreamCall};
 use crate::search::Search;
 
 /// The durations of a group of requests.
@@ -17,8 +17,8 @@ pub struct Timing {
     pub error_count: usize,
     pub total: Duration,
     pub longest: Duration,
-    /// The median time that upstreams took for the response head, in the last minutes of the
-    /// search. Unlike the durations, it does not count a stream or download as slow.
+    /// The median time to the response head, in the group's last minutes. Unlike the
+    /// durations, it does not count a stream or download as slow.
     pub median_head: Option<Duration>,
 }
 
@@ -26,7 +26,7 @@ impl<'a> Search<'a> {
     /// Groups by hostname and masked path, with [`ID`] for its numbers.
     pub fn path_timings(&self) -> Vec<((Cow<'a, str>, String), Timing)> {
         let mut masked = HashMap::default();
-        self.timings(|request| {
+        self.timings(head_since_arrival, |request| {
             let path = masked
                 .entry(request.unmasked_path())
                 .or_insert_with(|| group_ids(&request.masked_path()));
@@ -36,36 +36,49 @@ impl<'a> Search<'a> {
 
     /// Groups by the server's URL, which can contain credentials.
     pub fn server_timings(&self) -> Vec<(&'a str, Timing)> {
-        self.timings(|request| request.route().server.as_deref())
+        let head = |entry: &Entry| Some(entry.upstream.as_ref()?.head());
+        self.timings(head, |request| request.route().server.as_deref())
     }
 
     fn timings<K: Hash + Eq>(
         &self,
+        head: fn(&Entry) -> Option<Duration>,
         mut key: impl FnMut(&LoggedRequest<'a>) -> Option<K>,
     ) -> Vec<(K, Timing)> {
-        let mut groups = HashMap::<K, (Timing, Vec<u32>)>::default();
-        let recent_from = self.matches.first().and_then(|(ended, _)| ended.checked_sub(RECENT));
+        let mut groups = HashMap::<K, (Timing, Vec<(SystemTime, Duration)>)>::default();
         // A WebSocket that stays open is not slow.
         for request in self.matches_in_common_window().filter(|it| it.entry.status != 101) {
             let Some(key) = key(request) else { continue };
             let (timing, heads) = groups.entry(key).or_default();
-            let is_recent = Some(request.entry.ended_at()) >= recent_from;
-            heads.extend(
-                request.entry.upstream.as_ref().filter(|_| is_recent).map(|it| it.head_micros),
-            );
+            heads.extend(head(request.entry).map(|head| (request.entry.ended_at(), head)));
             timing.count += 1;
             timing.error_count += usize::from(request.entry.status >= 500);
             timing.total += request.entry.duration;
             timing.longest = timing.longest.max(request.entry.duration);
         }
-        let finish = |(key, (timing, mut heads)): (K, (Timing, Vec<u32>))| {
-            heads.sort_unstable();
-            // Of two requests, the faster counts, so that one long poll decides nothing.
-            let median = heads.get(heads.len().saturating_sub(1) / 2);
-            let median_head = median.map(|micros| Duration::from_micros((*micros).into()));
-            (key, Timing { median_head, ..timing })
-        };
+        let finish =
+            |(key, (timing, heads))| (key, Timing { median_head: recent_median(heads), ..timing });
         groups.into_iter().map(finish).collect()
+    }
+}
+
+/// Of two requests, the faster counts, so that one long poll decides nothing.
+fn recent_median(mut heads: Vec<(SystemTime, Duration)>) -> Option<Duration> {
+    let recent_from = heads.iter().map(|(ended, _)| *ended).max()?.checked_sub(RECENT);
+    heads.retain(|(ended, _)| Some(*ended) >= recent_from);
+    heads.sort_unstable_by_key(|(_, head)| *head);
+    Some(heads.get(heads.len().saturating_sub(1) / 2)?.1)
+}
+
+/// Includes the middlewares.
+fn head_since_arrival(entry: &Entry) -> Option<Duration> {
+    let call = entry.upstream.as_ref()?;
+    Some(call.started_at.duration_since(entry.started_at) + call.head())
+}
+
+impl UpstreamCall {
+    fn head(&self) -> Duration {
+        Duration::from_micros(self.head_micros.into())
     }
 }
 

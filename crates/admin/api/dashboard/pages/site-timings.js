@@ -70,7 +70,10 @@ function serverTable(site, servers, timings) {
   /** @param {Server} server */
   const timingOf = ({ url }) => timings.find((one) => plain(one.server) === plain(url));
   /** @param {Server} server */
-  const median = (server) => timingOf(server)?.medianHead ?? -1;
+  const median = (server) => {
+    const timing = timingOf(server);
+    return timing ? (timing.medianHead ?? timing.total / timing.count) : -1;
+  };
   const sorted = servers.toSorted((one, other) => median(other) - median(one));
   const rows = sorted.slice(0, SERVERS_MAX).map((one) => {
     const server = plain(one.url);

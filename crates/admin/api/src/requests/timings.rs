@@ -16,8 +16,8 @@ pub(super) struct TimingView<K> {
     /// The sum of the durations.
     total: f64,
     longest: f64,
-    /// The median time that upstreams took for the response head, over the last five minutes of
-    /// the requests. For several nodes, the mean of their medians by `count`.
+    /// The median time to the response head, over the item's last five minutes. That of a path
+    /// includes the middlewares. For several nodes, the mean of their medians by `count`.
     median_head: Option<f64>,
 }
 
@@ -34,7 +34,7 @@ impl<K: Ord> TimingView<K> {
         }
     }
 
-    /// Adds up equal items, and keeps the slowest. Those without a median follow, by their mean.
+    /// Adds up equal items, and keeps the slowest. Without a median, the mean counts.
     pub(super) fn rank(items: &mut Vec<Self>, count_max: usize) {
         items.sort_by(|one, other| one.key.cmp(&other.key));
         items.dedup_by(|item, sum| {
@@ -52,10 +52,8 @@ impl<K: Ord> TimingView<K> {
             item.key == sum.key
         });
         let mean = |item: &Self| item.total / item.count.max(1) as f64;
-        let median = |item: &Self| item.median_head.unwrap_or(-1.0);
-        items.sort_by(|one, other| {
-            median(other).total_cmp(&median(one)).then(mean(other).total_cmp(&mean(one)))
-        });
+        let time = |item: &Self| item.median_head.unwrap_or_else(|| mean(item));
+        items.sort_by(|one, other| time(other).total_cmp(&time(one)));
         items.truncate(count_max);
     }
 }
