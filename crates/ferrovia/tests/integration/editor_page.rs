@@ -220,7 +220,7 @@ fn form_edit_changes_one_line_and_can_be_undone() {
 
     desk.open("editor/history");
     desk.browser.wait_for("document.querySelectorAll('.history > li').length === 2");
-    desk.browser.wait_for_text("Changed the settings of store.test.");
+    desk.browser.wait_for_text("Changed the settings of store.test; changed router");
     desk.click_on("[href$='history/2']");
     desk.press("Undo");
     desk.browser.wait_for_text("Reverted change 2");

@@ -146,8 +146,11 @@ impl ChangeLog {
         let routers = HashSet::<&str>::from_iter(routers.filter_map(|it| it.strip_suffix("@file")));
         let edits =
             self.site_edits.iter().filter(|it| it.0 == time && routers.contains(&*it.1.router));
+        if edits.clone().any(|(_, edit)| !edit.is_complete) {
+            return None;
+        }
         let clauses = Vec::from_iter(edits.flat_map(|(_, edit)| {
-            let name = edit.address.with_hostname(&site.hostname);
+            let name = edit.address.public_name(&site.hostname);
             edit.phrases.iter().map(move |phrase| format!("{phrase} {name}"))
         }));
         (!clauses.is_empty()).then(|| clauses.join("; "))

@@ -12,7 +12,7 @@ use crate::drafts::{object_kind, try_content_to_json};
 
 /// Two accounts of one change.
 pub(crate) struct Description {
-    /// `added a password to shop.example.org`. It names the objects that belong to no site.
+    /// `added a password to shop.example.org`. It names the objects of any other change.
     pub(crate) headline: String,
     /// ``added middleware `shop-login`; changed router `shop` (middlewares)``.
     pub(crate) objects: String,
@@ -25,9 +25,9 @@ impl Description {
             let old = String::from_utf8_lossy(&it.old_content);
             describe_file(&it.target.name, &old, &it.new_content)
         }));
-        let edits = site_edits::find(state, &changed);
-        let is_covered = |id: &ObjectId| edits.iter().any(|edit| edit.objects.contains(id));
-        let others = changes.iter().filter(|(_, id)| !id.as_ref().is_some_and(is_covered));
+        let (edits, explained) = site_edits::find(state, &changed);
+        let is_explained = |id: &ObjectId| explained.contains(id);
+        let others = changes.iter().filter(|(_, id)| !id.as_ref().is_some_and(is_explained));
         let sites = edits
             .iter()
             .flat_map(|edit| edit.phrases.iter().map(|phrase| (*phrase, edit.address.to_string())));

@@ -1,23 +1,29 @@
 //! Finds the sites that new file contents change.
 
+use std::collections::BTreeSet;
+
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Configuration;
 use control::ControlPlaneState;
-use control::sites::{SiteEdit, SiteReader, compare};
+use control::sites::{SiteEdit, SiteReader, compare, explained_objects};
 
 use crate::config_dir::FileReplacement;
 use crate::drafts::decode_content;
 
 /// A site may span several files, so the active objects fill in what has not changed. Either
 /// version may be the active one, and the texts may be excerpts.
-pub(super) fn find(state: &ControlPlaneState, replacements: &[&FileReplacement]) -> Vec<SiteEdit> {
+/// Also returns the objects that need no other mention.
+pub(super) fn find(
+    state: &ControlPlaneState,
+    replacements: &[&FileReplacement],
+) -> (Vec<SiteEdit>, BTreeSet<(ConfigObjectKind, String)>) {
     let decode = |FileReplacement { target, old_content, new_content }: &&FileReplacement| {
         let old = decode_content(&target.name, &String::from_utf8_lossy(old_content), None)?;
         let new = decode_content(&target.name, new_content, Some(&old))?;
         Some([old, new])
     };
     let Some(files) = replacements.iter().map(decode).collect::<Option<Vec<_>>>() else {
-        return Vec::new();
+        return Default::default();
     };
     let mut changed = Vec::new();
     for [old, new] in &files {
@@ -37,7 +43,9 @@ pub(super) fn find(state: &ControlPlaneState, replacements: &[&FileReplacement])
         let rejected = Vec::from_iter(files.iter().flat_map(|it| it[side].rejected.clone()));
         SiteReader::new(&objects.http, &rejected, state)
     });
-    compare(&old, &new)
+    let edits = compare(&old, &new);
+    let explained = explained_objects(&edits, [&old, &new], state);
+    (edits, explained)
 }
 
 const KINDS: [ConfigObjectKind; 4] = [

@@ -13,12 +13,10 @@ pub struct SiteAddress {
 }
 
 impl SiteAddress {
-    /// Names the site by one of its hostnames.
-    pub fn with_hostname(&self, hostname: &str) -> String {
-        match (hostname, self.path.as_str()) {
-            ("*", "") => "the default site".to_owned(),
-            (_, path) => [hostname, path].concat(),
-        }
+    /// Names the site by one of its hostnames, without its path, which may be a webhook's secret.
+    pub fn public_name(&self, hostname: &str) -> String {
+        let name = if hostname == "*" { DEFAULT_SITE } else { hostname };
+        if self.path.is_empty() { name.to_owned() } else { format!("a part of {name}") }
     }
 
     /// Returns `None` if the rule has any other condition.
@@ -52,7 +50,10 @@ impl SiteAddress {
 /// Names the site by its first hostname.
 impl fmt::Display for SiteAddress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.with_hostname(self.hostnames.first().map_or("", String::as_str)))
+        match (self.hostnames.first().map_or("", String::as_str), self.path.as_str()) {
+            ("*", "") => formatter.write_str(DEFAULT_SITE),
+            (hostname, path) => write!(formatter, "{hostname}{path}"),
+        }
     }
 }
 
@@ -65,6 +66,8 @@ pub(super) fn arguments(rule: &str) -> Vec<&str> {
 fn shape(rule: &str) -> String {
     rule.split('`').step_by(2).flat_map(str::split_whitespace).collect()
 }
+
+const DEFAULT_SITE: &str = "the default site";
 
 #[cfg(test)]
 mod tests {

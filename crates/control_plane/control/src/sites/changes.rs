@@ -6,8 +6,10 @@ use config::decode_dynamic::ConfigObjectKind as Kind;
 use config::dynamic::Router;
 
 use super::reader::local_name;
-use super::references::{Id, changed_objects, reachable, routers_using};
+use super::references::{Id, active_references, changed_objects, reachable, routers_using};
+use super::roles::FILE;
 use super::{SiteAddress, SiteDefinition, SiteFeature, SiteReader, is_marked_monitored};
+use crate::ControlPlaneState;
 
 /// What a change does to one site.
 #[derive(Debug)]
@@ -17,8 +19,12 @@ pub struct SiteEdit {
     pub address: SiteAddress,
     /// Each goes before the site's name: `added a password to`.
     pub phrases: Vec<&'static str>,
+    /// Unset if the site has other changes, for which there is no phrase.
+    pub is_complete: bool,
     /// The changed objects that the phrases stand for.
-    pub objects: Vec<(Kind, String)>,
+    objects: Vec<(Kind, String)>,
+    /// The site's routers, before and after.
+    routers: [Vec<String>; 2],
 }
 
 /// Returns the changed sites, apart from those with a custom rule. A change of invalid objects, or
@@ -45,6 +51,33 @@ pub fn compare(old: &SiteReader, new: &SiteReader) -> Vec<SiteEdit> {
     roots.into_iter().filter_map(|root| comparison.edit(root)).collect()
 }
 
+/// Returns the changed objects of which the edits say everything: no other router uses them.
+pub fn explained_objects(
+    edits: &[SiteEdit],
+    readers: [&SiteReader; 2],
+    state: &ControlPlaneState,
+) -> BTreeSet<(Kind, String)> {
+    let mut explained = BTreeSet::from_iter(edits.iter().flat_map(|it| it.objects.clone()));
+    if explained.is_empty() {
+        return explained;
+    }
+    let described = [0, 1].map(|side| {
+        BTreeSet::from_iter(edits.iter().flat_map(|it| &it.routers[side]).map(String::as_str))
+    });
+    let is_described = |router: &str| {
+        let name = state.locator.configured_name(router).strip_suffix(FILE);
+        name.is_some_and(|name| described.iter().any(|side| side.contains(name)))
+    };
+    for (reader, described) in readers.iter().zip(&described) {
+        let others = reader.http.routers.keys().filter(|name| !described.contains(name.as_str()));
+        let others = others.map(|name| (Kind::Router, name.as_str()));
+        let used = others.chain(active_references(&state.runtime, is_described));
+        let used = reachable(&reader.http, used);
+        explained.retain(|(kind, name)| !used.contains(&(*kind, name.as_str())));
+    }
+    explained
+}
+
 struct Comparison<'a> {
     readers: [&'a SiteReader; 2],
     changed: BTreeSet<Id<'a>>,
@@ -54,6 +87,9 @@ impl Comparison<'_> {
     fn edit(&self, router: String) -> Option<SiteEdit> {
         let sites = self.readers.map(|it| it.site_of(&router).filter(|it| it.router == router));
         let address = sites.iter().flatten().next_back()?.address.clone()?;
+        if !self.are_plain(&sites) {
+            return None;
+        }
         let phrases = match &sites {
             [Some(old), Some(new)] => self.phrases([old, new]),
             // Another router may have served the same requests, or still does.
@@ -61,19 +97,60 @@ impl Comparison<'_> {
             [None, _] => vec!["created"],
             [_, None] => vec!["deleted"],
         };
-        let mut objects = BTreeSet::new();
-        for (reader, site) in self.readers.iter().zip(&sites) {
-            let routers = site.iter().flat_map(SiteDefinition::known_routers);
-            objects.extend(reachable(&reader.http, routers.map(|it| (Kind::Router, it))));
+        let routers = sites.each_ref().map(|site| {
+            Vec::from_iter(site.iter().flat_map(SiteDefinition::known_routers).map(str::to_owned))
+        });
+        let (mut changed, mut listed) = (BTreeSet::new(), BTreeSet::new());
+        for (reader, routers) in self.readers.iter().zip(&routers) {
+            let used = reachable(&reader.http, routers.iter().map(|it| (Kind::Router, &**it)));
+            changed.extend(used.into_iter().filter(|id| self.changed.contains(id)));
+            let lists = routers.iter().filter_map(|it| Some(&reader.router(it)?.middlewares));
+            listed.extend(lists.flatten().map(|it| local_name(it)));
         }
-        let objects = objects.into_iter().filter(|id| self.changed.contains(id));
-        let objects = Vec::from_iter(objects.map(|(kind, name)| (kind, name.to_owned())));
-        (!objects.is_empty()).then(|| SiteEdit {
-            router: router.clone(),
+        let explained = changed.iter().filter(|id| self.has_phrase(**id, &router, &listed));
+        let objects = Vec::from_iter(explained.map(|(kind, name)| (*kind, (*name).to_owned())));
+        let is_complete = objects.len() == changed.len();
+        (!changed.is_empty()).then_some(SiteEdit {
+            router,
             address,
             phrases,
+            is_complete,
             objects,
+            routers,
         })
+    }
+
+    /// The phrases could be false for a custom rule, a parent, or a chain, which may hold a feature.
+    fn are_plain(&self, sites: &[Option<SiteDefinition>; 2]) -> bool {
+        let [old, new] = sites.each_ref().map(|site| site.as_ref().map(|it| &it.middlewares));
+        let has_other_list = old.zip(new).is_some_and(|(old, new)| old != new);
+        self.readers.iter().zip(sites).all(|(reader, site)| {
+            let Some(site) = site else { return true };
+            let mut middlewares = site.middlewares.iter().filter_map(|it| reader.middleware(it));
+            site.address.is_some()
+                && reader.ancestors(&site.router).is_empty()
+                && !(has_other_list && middlewares.any(|it| it.chain_members().is_some()))
+        })
+    }
+
+    /// Returns `false` if an object's change is of a kind that the site form does not make.
+    fn has_phrase(&self, (kind, name): Id<'_>, root: &str, listed: &BTreeSet<&str>) -> bool {
+        let [old, new] = self.readers.map(|it| &it.http);
+        match kind {
+            Kind::Router => old.routers.get(name).zip(new.routers.get(name)).is_none_or(|pair| {
+                // The other routers of a site follow its own.
+                let follows = self.readers.map(|it| it.router(root).map(|it| &it.entry_points));
+                other_options(pair.0) == other_options(pair.1)
+                    && (pair.0.entry_points == pair.1.entry_points || follows[0] != follows[1])
+            }),
+            Kind::Service => (old.services.get(name).zip(new.services.get(name)))
+                .is_none_or(|(old, new)| old.all_middlewares().eq(new.all_middlewares())),
+            Kind::Middleware => {
+                listed.contains(name)
+                    || old.middlewares.contains_key(name) != new.middlewares.contains_key(name)
+            }
+            _ => true,
+        }
     }
 
     fn has_twin(&self, router: &str) -> bool {
@@ -112,9 +189,11 @@ impl Comparison<'_> {
             let is_feature = |name: &String| site.features.values().any(|it| it == name);
             Vec::from_iter(site.middlewares.iter().filter(|name| !is_feature(name)))
         });
+        let has_other_entry_points = self.option_differs(roots, |it| &it.entry_points);
         let flags = [
             (old.address != new.address, "changed the domain names of"),
             (has_other_https, "changed the HTTPS settings of"),
+            (has_other_entry_points && !has_other_https, "changed the entry points of"),
             (self.differ(Kind::Middleware, others), "changed the middlewares of"),
         ];
         phrases.extend(flags.into_iter().filter_map(|(differs, phrase)| differs.then_some(phrase)));
@@ -212,6 +291,17 @@ impl Comparison<'_> {
         let objects = new.iter().map(|name| (kind, local_name(name)));
         old != new
             || reachable(&self.readers[1].http, objects).iter().any(|id| self.changed.contains(id))
+    }
+}
+
+/// Returns a router without the options for which there are phrases.
+fn other_options(router: &Router) -> Router {
+    Router {
+        priority: router.priority,
+        rule_syntax: router.rule_syntax.clone(),
+        observability: router.observability.clone(),
+        responding_timeouts: router.responding_timeouts.clone(),
+        ..Router::default()
     }
 }
 

@@ -15,7 +15,7 @@ pub use config::dynamic::SiteFeature;
 use serde::Serialize;
 
 pub use self::address::SiteAddress;
-pub use self::changes::{SiteEdit, compare};
+pub use self::changes::{SiteEdit, compare, explained_objects};
 pub use self::reader::SiteReader;
 pub use self::roles::{description_marks, is_marked_monitored, is_staging_router};
 

@@ -220,7 +220,7 @@ impl SiteReader {
         Some(&**self.http.services.get(name).filter(|it| it.description.starts_with(mark))?)
     }
 
-    fn middleware(&self, name: &str) -> Option<&Middleware> {
+    pub(super) fn middleware(&self, name: &str) -> Option<&Middleware> {
         let active = || Some(&self.runtime.middlewares.get(&*qualify(name, FILE))?.middleware);
         self.http.middlewares.get(name).or_else(active).map(|it| &**it)
     }

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind as Kind;
 use config::dynamic::{HttpConfiguration, Middleware, ObjectMap, Router, Service};
+use routing::compile::RuntimeStatus;
 
 use super::reader::local_name;
+use super::roles::FILE;
 
 /// The kind of an object, and its name as a file writes it.
 pub(super) type Id<'a> = (Kind, &'a str);
@@ -80,6 +82,20 @@ pub(super) fn routers_using<'a>(
         of_router(router).chain([(Kind::Router, name.as_str())]).any(|id| objects.contains(&id))
     });
     users.map(|(name, _)| name.as_str()).collect()
+}
+
+/// Returns what the active routers refer to, unless they are skipped, and the objects of other
+/// providers. An active router also has the middlewares of its entry points.
+pub(super) fn active_references(
+    runtime: &RuntimeStatus,
+    is_skipped: impl Fn(&str) -> bool,
+) -> impl Iterator<Item = Id<'_>> {
+    let routers = runtime.routers.iter().filter(move |(name, _)| !is_skipped(name));
+    let services = runtime.services.iter().filter(|(name, _)| !name.ends_with(FILE));
+    let middlewares = runtime.middlewares.iter().filter(|(name, _)| !name.ends_with(FILE));
+    (routers.flat_map(|(_, it)| of_router(&it.router)))
+        .chain(services.flat_map(|(_, it)| of_service(&it.service)))
+        .chain(middlewares.flat_map(|(_, it)| of_middleware(&it.middleware)))
 }
 
 fn of_router(router: &Arc<Router>) -> impl Iterator<Item = Id<'_>> {

@@ -1,6 +1,7 @@
 //! The words for a change in its preview and the history, and the preview of an undo.
 
 use serde_json::{Value, json};
+use testkit::running_proxy::get;
 use testkit::wait::eventually;
 
 use super::{HASH, Stage, TOKEN};
@@ -53,9 +54,63 @@ fn headline_names_sites_across_files_and_hides_no_other_change() {
 }
 
 #[test]
+fn headline_names_objects_where_a_sites_words_would_be_false_or_partial() {
+    let routes = format!(
+        "http:
+  routers:
+    blog: {{rule: Host(`blog.test`), service: s, middlewares: [office]}}
+    admin: {{rule: Host(`admin.test`) && Method(`PUT`), service: s, middlewares: [office]}}
+    chained: {{rule: Host(`chained.test`), service: s, middlewares: [secured]}}
+    gate: {{rule: HostRegexp(`^kid`), middlewares: [staff]}}
+    kid: {{rule: Host(`kid.test`), service: s, parentRefs: [gate]}}
+    shop: {{rule: Host(`shop.test`), service: guarded}}
+    hook: {{rule: Host(`hook.test`) && PathPrefix(`/secret`), service: s}}
+  middlewares:
+    office: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}
+    staff: {{basicAuth: {{users: ['kim:{HASH}']}}}}
+    secured: {{chain: {{middlewares: [staff]}}}}
+  services:
+    s: {{answer: {{status: 200}}}}
+    guarded: {{answer: {{status: 200}}, middlewares: [staff]}}
+"
+    );
+    let stage = Stage::with_token(&[("r.yml", &routes)]);
+    let check = |path: &str, value: Value, expected: &str| {
+        let changes = json!({"changes": [set(&format!("http.{path}"), value)]});
+        let (_, preview) = stage.call("POST preview", TOKEN, &changes);
+        assert_eq!(preview["headline"], expected, "{preview}");
+    };
+    check(
+        "middlewares.office.ipAllowList.sourceRange",
+        json!(["0.0.0.0/0"]),
+        "changed the IP allowlist of blog.test; changed middleware `office` (ipAllowList.sourceRange)",
+    );
+    check("routers.admin.rule", json!("Host(`admin.test`)"), "changed router `admin` (rule)");
+    check(
+        "routers.chained.middlewares",
+        json!(["staff"]),
+        "changed router `chained` (middlewares)",
+    );
+    check("routers.blog.entryPoints", json!(["web"]), "changed the entry points of blog.test");
+    check(
+        "services.guarded.middlewares",
+        json!([]),
+        "changed the upstream of shop.test; changed service `guarded` (middlewares)",
+    );
+    check("routers.kid.service", json!("guarded"), "changed router `kid` (service)");
+
+    stage.applied(json!([set("http.routers.hook.service", json!("guarded"))]));
+    let (_, site) = get(stage.0.api(), "localhost", "/api/sites/hook.test");
+    let site: Value = serde_json::from_str(&site).expect("a site");
+    assert_eq!(site["lastChange"]["headline"], "changed the upstream of a part of hook.test");
+}
+
+#[test]
 fn router_that_is_broken_by_hand_is_not_called_deleted() {
     let stage = start();
     stage.applied(json!([set("http.routers.r.priority", json!(5))]));
+    let first = "changed the settings of shop.test; changed router `r` (priority)";
+    assert_eq!(stage.history()[0]["headline"], first);
     stage.0.replace_file("r.yml", &stage.file("r.yml").replace("priority: 5", "priority: high"));
     eventually("the external edit", || stage.history().len() == 2);
     assert_eq!(stage.history()[0]["headline"], "changed router `r` (priority)");
