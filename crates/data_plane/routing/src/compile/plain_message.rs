@@ -21,12 +21,13 @@ impl CompileError {
 }
 
 /// Patterns and their replacements, in order.
-const GO_TEXTS: [(&str, &str); 21] = [
+const GO_TEXTS: [(&str, &str); 22] = [
     (r"(?s)^error while parsing rule .*?: (?:parsing|adding) rule ", "invalid rule "),
     (r"^error while (?:parsing|adding) rule ", "invalid rule "),
     (r"error while (?:adding|checking) rule (\w+): ", "$1: "),
     (r"initializing IP checker for \w+ matcher: |compiling \w+ matcher: ", ""),
-    (r"error occurred during origin parsing: |creating HTTP code ranges: |mime: ", ""),
+    (r"error occurred during origin parsing: |creating HTTP code ranges: ", ""),
+    (r"media type: mime: ", "media type: "),
     (r"cannot parse CIDR(?:s| whitelist) \[.*?\]: |, IP\w+Lister not created", ""),
     (
         r"parsing CIDR trusted IPs <nil>: invalid CIDR address: (.*)",
@@ -57,7 +58,7 @@ const GO_TEXTS: [(&str, &str); 21] = [
     (r"(^|: )1:(\d+): ", "${1}column $2: "),
     (r"missing ',' before newline in argument list", "missing ')'"),
     (r"illegal rune literal", "single quotes are not allowed"),
-    (r"'EOF'", "the end"),
+    (r"(column \d+: expected (?:.*, found )?)'EOF'", "${1}the end"),
 ];
 
 #[cfg(test)]
@@ -83,7 +84,8 @@ mod tests {
             "error compiling regular expression (a: error parsing regexp: missing closing ): `(a`",
             "invalid regular expression: missing closing ): `(a`",
         );
-        let own = r#"the service "a@file" does not exist"#;
+        check("1:1: expected operand, found 'EOF'", "column 1: expected operand, found the end");
+        let own = r#"the service "mime: 'EOF'" does not exist"#;
         check(own, own);
     }
 }
