@@ -247,7 +247,7 @@ export function allServers({ main, segments: [first], query, signal }) {
   const isHttp = protocol === "http";
   const service = (item) => link("services", item.service, protocol);
   main.append(
-    heading("Servers", { note: `Status of the upstream servers of all services. ${DRAIN_NOTE}` }),
+    heading("Servers", { note: "Status of the upstream servers of all services." }),
     machinePanel(signal),
     protocols("servers", protocol),
   );
@@ -300,6 +300,7 @@ export function allServers({ main, segments: [first], query, signal }) {
       { title: "Actions", kind: "number", cell: (item) => serverActions(item.service, item) },
     ],
   });
+  main.append(h("p", { class: "muted" }, DRAIN_NOTE));
 }
 
 export function diagnostics({ main, query, signal }) {

@@ -17,7 +17,7 @@ const WRONG: [(&str, &str, [&str; 3]); 21] = [
     ("sso", "sso-issuer", ["ftp://login.test", "my login", "kim@login.test"]),
     ("sso", "sso-claims", ["kim@example.org", "Equals(email, kim)", "Is(`email`, `kim`)"]),
     ("from", "from-sourceRange", ["office.example.org", "10.0.0.0/33", "10.0.0.9-10.0.0.1"]),
-    ("blocked", "blocked-ipDenyList", ["192.0.2", "192.0.2.7:443", "010.0.0.1"]),
+    ("blocked", "blocked-ipDenyList", ["192.0.2", "10.0.0.1 - 192.168.1.5", "010.0.0.1"]),
     ("login open", "open-paths", ["hook", "/*", "/a/../b"]),
     ("login lan", "lan-ranges", ["lan", "0.0.0.0-255.255.255.255", "10.0.0.0/0.0.0.0"]),
     ("staging", "staging-server", ["3001", "gone@file", "htp://127.0.0.1:2"]),
@@ -26,7 +26,7 @@ const WRONG: [(&str, &str, [&str; 3]); 21] = [
     ("limit", "limit-paths", ["login", "/", "/log*in"]),
     ("limit", "limit-average", ["10/min", "0", "1.5"]),
     ("bandwidth", "bandwidth-download", ["fast", "10Mb", "1,500k"]),
-    ("bandwidth", "bandwidth-upload", ["-1", "1T", "0.1"]),
+    ("bandwidth", "bandwidth-upload", ["-1", "1T", "1.5"]),
     ("waf", "waf-rules", ["/no/such/rules", "crs-4", "https://127.0.0.1/crs"]),
     ("headers", "headers-customResponseHeaders", ["X-A=1", "X A: 1", "nosniff"]),
     ("headers", "headers-customRequestHeaders", ["X-A", "\"X-A\": 1", "X-A: 1\nx-a: 2"]),
@@ -124,4 +124,23 @@ fn new_site_fits_one_screen_and_sections_say_what_is_in_use() {
     desk.browser.wait_for(
         r"/gone[^]*failed to load[^]*0\s+Never\s+office\s+2\s+.* ago/.test(document.body.innerText)",
     );
+}
+
+#[test]
+fn phone_shows_the_removal_of_access_control_before_it_saves() {
+    let Some(mut desk) = start(SHOP) else { return };
+    desk.reopen_site("r");
+    desk.click_on("[name=from]");
+    desk.fill("Allowed IP ranges", "192.0.2.7");
+    desk.save_site();
+    desk.reopen_site("r");
+    desk.browser.resize(375, 600);
+    desk.click_on("[name=from]");
+    desk.browser.wait_for_text("This removes access control");
+    desk.browser.evaluate("scrollTo(0, 0)");
+    desk.press("Save");
+    desk.browser.wait_for_text("Not saved yet.");
+    assert_eq!(desk.site.get("shop.localhost", "/").0, "403");
+    desk.press("Save");
+    desk.browser.wait_for_text("Add another");
 }

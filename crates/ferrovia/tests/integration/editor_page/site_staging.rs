@@ -92,6 +92,19 @@ fn share_of_users_stays_on_staging_until_go_back() {
 }
 
 #[test]
+fn promote_warns_of_a_release_that_fails_before_any_user_has_met_it() {
+    let Some(mut desk) = start(SHOP) else { return };
+    let reply = vec![MockReply { status: Some(500), ..Default::default() }];
+    let spec = UpstreamSpec { reply, ..Default::default() };
+    let broken = MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an upstream");
+    let old = release("old");
+    desk.begin_staging(&old, &broken.address().to_string());
+    desk.save_site();
+    desk.open("editor/sites/r%40file/promote");
+    desk.wait_for_match(".notice", r"Staging is failing[^]*status 500");
+}
+
+#[test]
 fn listed_address_gets_production_while_staging_is_down_and_promote_moves_all() {
     let Some(mut desk) = start(SHOP) else { return };
     let (old, new) = (release("old"), release("new"));

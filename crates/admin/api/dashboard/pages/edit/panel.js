@@ -2,7 +2,7 @@
 
 import { h, put } from "../../dom.js";
 import { untilEnd } from "../../format.js";
-import { finding, mark, page } from "../../parts.js";
+import { finding, mark, page, prose } from "../../parts.js";
 import { call } from "./calls.js";
 import { liftedLimitsWarning, liftedMiddlewareLimits } from "./emptied-options.js";
 import { countDown } from "./keep.js";
@@ -12,6 +12,7 @@ import { openApiWarning } from "./open-api.js";
 import { beginSave } from "./pending-save.js";
 
 const PAUSE_MS = 250;
+const BUTTON_BAR_HEIGHT = 80;
 const EDIT_CALLS = {
   preview: (body, signal) => call(["preview"], body, signal),
   apply: (body, hashes) => call(["apply"], body, undefined, hashes),
@@ -171,8 +172,12 @@ export function panel({
     const wasShown = Boolean(seen);
     const shown = changes && (seen ?? (await look()));
     if (!shown?.files.length || needsConfirmation(shown)) return;
-    if (shown.routes.lostGuards && !wasShown)
+    const warning = troubles.querySelector(".lost-guards");
+    // On a phone, Save is always in view, and the warning is below the form.
+    if (warning && (!wasShown || !isInView(warning))) {
+      warning.scrollIntoView({ block: "center" });
       return void put(summary, "Not saved yet. Review the warning, and confirm with the button.");
+    }
     showSaving();
     try {
       await verify();
@@ -235,6 +240,11 @@ export function panel({
   };
 }
 
+function isInView(node) {
+  const { top, bottom } = node.getBoundingClientRect();
+  return bottom > 0 && top < innerHeight - BUTTON_BAR_HEIGHT;
+}
+
 const linkTo = (file, line, column) =>
   h(
     "a",
@@ -256,9 +266,5 @@ function findings(all = [], toLine = null) {
 /** Sentences of the API begin small and have no full stop; what stands between ` is code. */
 export function sentence(text) {
   const whole = /[.!?…]$/.test(text) ? text : `${text}.`;
-  return whole
-    .replace(/^[a-z]/, (letter) => letter.toUpperCase())
-    .split(/(`[^`]+`)/)
-    .filter(Boolean)
-    .map((one) => (/^`.+`$/.test(one) ? h("code", {}, one.slice(1, -1)) : one));
+  return prose(whole.replace(/^[a-z]/, (letter) => letter.toUpperCase())).filter(Boolean);
 }

@@ -113,7 +113,7 @@ export function parsePath(text) {
   const path = /[?#*\\,;]|\/\//.test(rest)
     ? ""
     : decodePath(new URL(`https://host/${rest}`).pathname);
-  if (!path) throw new InputError("Enter each path like /api, or remove its row.");
+  if (!path) throw new InputError("Enter each path like /api, without `*` or `?`.");
   return path;
 }
 

@@ -6,6 +6,7 @@ import { InputError, splitList } from "./hostnames.js";
 /** @typedef {{ value: bigint, bits: number }} IpAddress */
 
 const OCTET = /^(0|[1-9]\d{0,2})$/;
+const SPAN_MAX = 65_536n;
 const EXAMPLES = "such as 192.0.2.7, 192.0.2.0/24 or 192.0.2.1-192.0.2.9";
 
 /**
@@ -16,6 +17,10 @@ export const parseRanges = (text) =>
   splitList(text.replace(/\s*[-–]\s*/g, "-")).flatMap((entry) => {
     const ranges = convert(entry);
     if (ranges) return ranges;
+    if (/^[\d.]+-[\d.]+$/.test(entry))
+      throw new InputError(
+        `“${entry}” is not a range. Put the lower address first, and write a large network like 10.0.0.0/8.`,
+      );
     const isName = /^[\w-]+(\.[\w-]+)*\.[a-z]{2,}$|^localhost$/i.test(entry);
     throw new InputError(
       isName
@@ -96,7 +101,8 @@ function cover(first, last) {
     ranges.push(formatIp(value, first.bits) + (size > 1n ? `/${length}` : ""));
     value += size;
   }
-  return ranges;
+  // A dash between two distant addresses may be meant to separate them.
+  return ranges.length === 1 || last.value - first.value < SPAN_MAX ? ranges : null;
 }
 
 /** @type {(value: bigint, bits: number) => string} */

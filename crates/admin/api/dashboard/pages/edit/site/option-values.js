@@ -28,9 +28,9 @@ export const PARSERS = {
  */
 function parseSpeed(text) {
   if (/^\d+\s*([kKMG]i?)?B?$/.test(text) && !text.includes("ki")) return text;
-  // A comma before three digits may separate thousands, and `Mb` may mean bits or bytes.
+  // A comma or dot before three digits may separate thousands, and `Mb` may mean bits or bytes.
   const [, number, unit = "", kind = ""] =
-    /^(\d+(?:\.\d+|,\d\d?)?)\s*([kKmMgG]i?)?(B(?:\/s|ps)?|\/s|[Bb]its?(?:\/s)?|bps)?$/.exec(text) ?? [];
+    /^(\d+(?:[.,]\d\d?(?=\s*[kKmMgG]))?)\s*([kKmMgG]i?)?(B(?:\/s|ps)?|\/s|[Bb]its?(?:\/s)?|bps)?$/.exec(text) ?? [];
   const divisor = /^bps|it/.test(kind) ? 8 : 1;
   const bytes = Math.round((Number(number?.replace(",", ".")) * UNITS[unit.toLowerCase()]) / divisor);
   if (!Number.isSafeInteger(bytes) || bytes < 1)
@@ -68,7 +68,7 @@ function parseClaims(text) {
  * @param {string} text
  */
 export function parseHealthPath(text = "") {
-  if (/^\w+:\/\/|^[^/?]*:\d+|\s|%(?![\da-f]{2})/i.test(text))
+  if (/^\w+:\/\/|^[^/?]*:\d+|\s|^[^?]*%(?![\da-f]{2})/i.test(text))
     throw new InputError("Enter only the path to check, such as /health.");
   return text ? text.replace(/^\/?/, "/") : undefined;
 }

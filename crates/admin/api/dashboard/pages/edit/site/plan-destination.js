@@ -56,7 +56,8 @@ export async function planDestination(draft) {
 /** @param {import("./draft.js").Draft} draft */
 function options({ address, values: { destination, permanent, "keep-path": keepsPath } }) {
   const url = URL.parse(/^\w+:\/\//.test(destination) ? destination : `https://${destination}`);
-  if (!url || !/^https?:$/.test(url.protocol) || url.username || /^\/|\s/.test(destination))
+  const isMistyped = /^\/|\s|^https?\/\/|^(\w+:\/\/)?[^/]*\$/.test(destination);
+  if (!url || !/^https?:$/.test(url.protocol) || url.username || isMistyped)
     throw new InputError(
       "Enter the destination as a URL, such as https://example.org.",
       "destination",

@@ -83,7 +83,10 @@ export async function stagingEndForm(context, promotes) {
  */
 async function stagingProblem(service, hostname, signal) {
   // Staging may have had no request yet. If the check is refused, the last known status remains.
-  if (hostname) await act(["sites", hostname, "check"], {}, signal).catch(() => {});
+  const site = hostname && (await act(["sites", hostname, "check"], {}, signal).catch(() => null));
+  // An error response concerns only this site, so the service's status does not have it.
+  if (site?.request?.object?.name === fullName(service) && isProblem(site.request))
+    return site.request.cause;
   try {
     const [found] = await get(["status", "services"], { name: fullName(service) }, signal);
     if (!found) return `The service \`${service}\` does not exist.`;
