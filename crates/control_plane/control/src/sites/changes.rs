@@ -138,9 +138,10 @@ impl Comparison<'_> {
         let [old, new] = self.readers.map(|it| &it.http);
         match kind {
             Kind::Router => old.routers.get(name).zip(new.routers.get(name)).is_none_or(|pair| {
-                // The other routers of a site follow its own.
+                // The priority follows the rule, and the other routers follow the site's own.
                 let follows = self.readers.map(|it| it.router(root).map(|it| &it.entry_points));
                 other_options(pair.0) == other_options(pair.1)
+                    && (pair.0.priority == pair.1.priority || pair.0.rule != pair.1.rule)
                     && (pair.0.entry_points == pair.1.entry_points || follows[0] != follows[1])
             }),
             Kind::Service => (old.services.get(name).zip(new.services.get(name)))
@@ -297,7 +298,6 @@ impl Comparison<'_> {
 /// Returns a router without the options for which there are phrases.
 fn other_options(router: &Router) -> Router {
     Router {
-        priority: router.priority,
         rule_syntax: router.rule_syntax.clone(),
         observability: router.observability.clone(),
         responding_timeouts: router.responding_timeouts.clone(),
