@@ -120,9 +120,8 @@ fn a_broken_rule_leaves_the_last_good_router_in_service() {
     history.check(GOOD, ALL_WELL, &[]);
     let broken = GOOD.replace("Path(`/a`)", "Paht(`/a`)");
     let expected = &["r@file warning", "app@file enabled", "m@file enabled"];
-    let error = "error: file.yml:5:13: router \"r@file\": error while parsing rule Paht(`/a`): \
-                 parsing rule Paht(`/a`): unsupported function: Paht \
-                 (the last known good version stays active)";
+    let error = "error: file.yml:5:13: router \"r@file\": invalid rule Paht(`/a`): \
+                 unsupported function: Paht (the last known good version stays active)";
     let evaluated = history.check(&broken, expected, &[error]);
     let info = &evaluated.runtime.routers["r@file"];
     assert_eq!(info.router.rule, "Paht(`/a`)", "shown as written");
@@ -176,7 +175,7 @@ fn updated_router_uses_last_good_version_of_broken_service() {
     let evaluated = history.check(
         &broken,
         &["r@file enabled", "app@file warning", "m@file enabled"],
-        &["error: file.yml:9:42: service \"app@file\": error parsing server URL ftp://127.0.0.1:1: \
+        &["error: file.yml:9:42: service \"app@file\": invalid server URL ftp://127.0.0.1:1: \
            unsupported protocol scheme \"ftp\" (the last known good version stays active)"],
     );
     assert_eq!(evaluated.runtime.services["app@file"].servers().len(), 1);

@@ -58,7 +58,7 @@ fn headline_names_objects_where_a_sites_words_would_be_false_or_partial() {
     let routes = format!(
         "http:
   routers:
-    blog: {{rule: Host(`blog.test`), service: s, middlewares: [office]}}
+    r: {{rule: Host(`blog.test`), service: s, middlewares: [office]}}
     admin: {{rule: Host(`admin.test`) && Method(`PUT`), service: s, middlewares: [office]}}
     chained: {{rule: Host(`chained.test`), service: s, middlewares: [secured]}}
     gate: {{rule: HostRegexp(`^kid`), middlewares: [staff]}}
@@ -91,7 +91,7 @@ fn headline_names_objects_where_a_sites_words_would_be_false_or_partial() {
         json!(["staff"]),
         "changed router `chained` (middlewares)",
     );
-    check("routers.blog.entryPoints", json!(["web"]), "changed the entry points of blog.test");
+    check("routers.r.entryPoints", json!(["web"]), "changed the entry points of blog.test");
     check(
         "services.guarded.middlewares",
         json!([]),

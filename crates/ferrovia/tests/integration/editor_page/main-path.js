@@ -98,4 +98,4 @@ const STEPS = {
   },
 };
 
-Object.assign(globalThis, { STEPS });
+void Object.assign(globalThis, { STEPS });

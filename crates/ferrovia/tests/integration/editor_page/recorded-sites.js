@@ -69,4 +69,4 @@ async function replayCase(input) {
   ].join("\n");
 }
 
-Object.assign(globalThis, { replayCase });
+void Object.assign(globalThis, { replayCase });

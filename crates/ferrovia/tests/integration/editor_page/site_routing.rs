@@ -197,13 +197,14 @@ fn a_redirect_site_keeps_the_path_and_cannot_loop() {
 #[test]
 fn save_completes_after_navigating_away_and_slow_page_shows_a_loading_state() {
     let Some(mut desk) = start(SHOP) else { return };
-    for (range, outcome, status) in
-        [("10.0.0.0/33", "was not saved", "502"), ("10.0.0.0/8", "was saved", "403")]
+    for (upstream, outcome, status) in
+        [("ftp://127.0.0.1:1", "was not saved", "502"), ("http://127.0.0.1:1", "was saved", "403")]
     {
         desk.reopen_site("r");
         desk.hold_requests("edit/preview");
         desk.click_on("[name=from]");
-        desk.fill("Allowed IP ranges", range);
+        desk.fill("Allowed IP ranges", "10.0.0.0/8");
+        desk.fill("Upstream", upstream);
         desk.browser.wait_for_text("Checking your changes…");
         desk.press("Save");
         desk.open("sites");

@@ -176,6 +176,7 @@ export function panel({
     // On a phone, Save is always in view, and the warning is below the form.
     if (warning && (!wasShown || !isInView(warning))) {
       warning.scrollIntoView({ block: "center" });
+      save.disabled = false;
       return void put(summary, "Not saved yet. Review the warning, and confirm with the button.");
     }
     showSaving();

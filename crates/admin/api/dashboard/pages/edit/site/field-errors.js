@@ -71,7 +71,9 @@ function fieldOf({ object = "", message }, draft) {
   const feature = draft.switches.get(localName(/^middleware "(.*)"$/.exec(object)?.[1] ?? ""));
   const entered = Object.entries(draft.values).filter(([name, text]) => text && draft.isChanged(name));
   const quoted = entered.filter(([, text]) => message.includes(text));
-  if (!feature) return quoted.find(([name]) => TARGET.test(name))?.[0];
+  // A URL is written without its default port.
+  const similar = entered.filter(([, text]) => message.includes(text.replace(/:\d+\/?$/, "")));
+  if (!feature) return [...quoted, ...similar].find(([name]) => TARGET.test(name))?.[0];
   const keys = feature.options.map(({ key }) => key);
   const key =
     keys.find((one) => message.includes(one)) ??
