@@ -1,4 +1,4 @@
-name: Fuzzers and new seeds
+name: Fuzzers, new seeds and trials
 
 on:
   schedule:
@@ -22,10 +22,12 @@ jobs:
           - cargo xtask simulate --seed "$SEED" --seeds 100000 --edit-seeds 3000 --site-days 10000
           - cargo xtask chaos --seed "$SEED"
           - cargo xtask faults --only mixed,overload --mixed-seconds 1200
+          - cargo xtask sites trials
+          - scripts/test-static
     # The generators create namespaces and cgroups.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --cgroupns=host --volume /tmp
+      options: --privileged --init --cgroupns=host --shm-size=1g --volume /tmp
     env:
       # Each run has its own million seeds.
       SEED: ${{ github.run_number }}000000
@@ -33,7 +35,15 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
       - run: scripts/test-tools target/tools
+      - if: matrix.command == 'scripts/test-static'
+        run: apt-get install -y musl-tools
       - run: ${{ matrix.command }}
       - if: failure() && matrix.command == 'scripts/fuzz'
         uses: actions/upload-artifact@v4
