@@ -184,15 +184,19 @@ async fn supervise_child(
 struct HeldSockets(Arc<Mutex<Vec<NamedSocket>>>);
 
 impl HeldSockets {
-    /// Receives socket updates from a channel in the background.
+    /// Receives socket updates from a channel in the background. It takes the queued ones first,
+    /// because the serving process may have crashed already.
     fn spawn_receiver(&self, channel: OwnedFd) {
+        self.receive(&channel, RecvFlags::DONTWAIT);
         let held_sockets = self.clone();
-        thread::spawn(move || {
-            while let Some(mut sockets) = socket_passing::receive(&channel, RecvFlags::empty()) {
-                PendingSignals::raise_inherited(&mut sockets);
-                *held_sockets.0.lock().unwrap_or_else(PoisonError::into_inner) = sockets;
-            }
-        });
+        thread::spawn(move || held_sockets.receive(&channel, RecvFlags::empty()));
+    }
+
+    fn receive(&self, channel: &OwnedFd, flags: RecvFlags) {
+        while let Some(mut sockets) = socket_passing::receive(channel, flags) {
+            PendingSignals::raise_inherited(&mut sockets);
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sockets;
+        }
     }
 
     fn close_all(&self) {
@@ -328,3 +332,18 @@ const RESTART_UPTIME_MIN: Duration = Duration::from_secs(2);
 /// A process that outlives a signal by this long was not exiting, and has forwarded it.
 const EXIT_DURATION_MAX: Duration = Duration::from_secs(30);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queued_sockets_are_held_before_a_crash_can_be_noticed() {
+        let (own, other) = create_channel().expect("a channel");
+        let sockets = [("web".to_owned(), other.try_clone().expect("a socket"))];
+        socket_passing::send(&other, &sockets, SendFlags::DONTWAIT).expect("it is queued");
+        let held_sockets = HeldSockets::default();
+        held_sockets.spawn_receiver(own);
+        assert!(held_sockets.has_sockets());
+    }
+}
