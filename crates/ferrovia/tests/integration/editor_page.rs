@@ -161,7 +161,7 @@ fn https_site_with_basic_auth_can_be_created_by_keyboard() {
     desk.type_in(&["photos.home.localhost", "127.0.0.1:1"]);
     // The certificate that fits is chosen.
     desk.browser.wait_for("document.activeElement.form.elements.https.value === 'own'");
-    for key in ["Tab"; 5].into_iter().chain(["Enter", "Tab", " ", "Tab"]) {
+    for key in ["Tab"; 6].into_iter().chain(["Enter", "Tab", " ", "Tab"]) {
         desk.browser.press_key(key);
     }
     desk.type_in(&["kim", "correct horse"]);

@@ -36,7 +36,7 @@ fn machine_drain_shows_its_progress_until_a_reboot_is_safe() {
 
     desk.open("http/servers");
     desk.press("Resume machine");
-    desk.browser.wait_for_text("Drain machine");
+    desk.browser.wait_for("!document.body.innerText.includes('Resume machine')");
     WebSocketClient::open(desk.site.web(), "shop.localhost", "/").expect("a tunnel");
 }
 

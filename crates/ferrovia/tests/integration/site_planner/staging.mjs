@@ -70,7 +70,7 @@ await save({ changes: [{ file: "editor.yml", text: "{}" }] });
 await checkRefused(plan(gone), "does not exist");
 
 const injected = { "staging-for": "addresses", "staging-ranges": "::1`)||Method(`GET" };
-await checkRefused(plan({ ...STAGING, ...injected }), "each address");
+await checkRefused(plan({ ...STAGING, ...injected }), "is not an IP address");
 await checkRefused(plan({ ...STAGING, "staging-share": "100" }), "1 to 99");
 await checkRefused(plan({ ...LIMIT, "limit-paths": "/a`)||Path(`/b" }), "special characters");
 

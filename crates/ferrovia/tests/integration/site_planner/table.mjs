@@ -75,7 +75,7 @@ const REJECTED = [
   [{ ...OPEN, "open-paths": "/hook/%2e%2e/admin" }, "like /hook"],
   [{ ...OPEN, "open-paths": "/a`)||Path(`/b" }, "special characters"],
   [{ ...LOGIN, lan: "on", "lan-ranges": "" }, "each network"],
-  [{ ...LOGIN, lan: "on", "lan-ranges": "::1`)||Method(`GET" }, "each network"],
+  [{ ...LOGIN, lan: "on", "lan-ranges": "::1`)||Method(`GET" }, "is not an IP address"],
   [{ ...LOGIN, lan: "on", "lan-ranges": "10.0.0.0/8 ::/00" }, "no local network"],
   [{ sso: "on", "sso-use": "regex", open: "on" }, "could forge"],
   [{ sso: "on", "sso-use": "regex", open: "on", "open-paths": "/oidc" }, "callback"],
