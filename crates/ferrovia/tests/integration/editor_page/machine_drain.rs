@@ -36,7 +36,8 @@ fn machine_drain_shows_its_progress_until_a_reboot_is_safe() {
 
     desk.open("http/servers");
     desk.press("Resume machine");
-    desk.browser.wait_for("!document.body.innerText.includes('Resume machine')");
+    let buttons = "[...document.querySelectorAll('button')]";
+    desk.browser.wait_for(&format!("{buttons}.some((one) => one.textContent === 'Drain machine')"));
     WebSocketClient::open(desk.site.web(), "shop.localhost", "/").expect("a tunnel");
 }
 
