@@ -199,8 +199,9 @@ impl Collector<'_> {
         let id = ObjectId::new(ConfigObjectKind::Middleware, name);
         for fault in source.errors() {
             let place = self.locations.find(&id, source.option_name);
-            let diagnostic =
-                Diagnostic::error("unreadable-file", fault).caused_by(source.read_failure());
+            let error = CompileError::new("unreadable-file", fault);
+            let diagnostic = Diagnostic::error(error.code, error.plain_message())
+                .caused_by(source.read_failure());
             self.diagnostics.push(diagnostic.with_object(&id).with_location(place));
         }
     }
