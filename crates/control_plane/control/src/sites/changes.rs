@@ -300,7 +300,7 @@ fn other_options(router: &Router) -> Router {
     Router {
         rule_syntax: router.rule_syntax.clone(),
         observability: router.observability.clone(),
-        responding_timeouts: router.responding_timeouts.clone(),
+        responding_timeouts: router.responding_timeouts,
         ..Router::default()
     }
 }
