@@ -241,6 +241,15 @@ export function panel({
   };
 }
 
+/** Puts a question beside a panel, whose button answers it. */
+export function confirmationForm(outcome, ...question) {
+  const submit = (event) => {
+    event.preventDefault();
+    outcome.apply();
+  };
+  return h("form", { class: "site", submit }, h("div", { class: "sheet" }, question), outcome.node);
+}
+
 function isInView(node) {
   const { top, bottom } = node.getBoundingClientRect();
   return bottom > 0 && top < innerHeight - BUTTON_BAR_HEIGHT;

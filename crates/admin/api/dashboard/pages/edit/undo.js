@@ -5,7 +5,7 @@ import { h, put } from "../../dom.js";
 import { moment } from "../../format.js";
 import { failure, heading, nothing, page } from "../../parts.js";
 import { ask, call } from "./calls.js";
-import { panel, sentence } from "./panel.js";
+import { confirmationForm, panel, sentence } from "./panel.js";
 
 /**
  * @typedef {{ id?: string, number: number, time: string, who: ?string, headline: string,
@@ -50,22 +50,11 @@ function undoForm({ id, number, time, who, headline, summary }, href, context) {
   // Unlike a form's author, the user has not seen the effect yet.
   outcome.save.disabled = true;
   outcome.node.prepend(h("h2", {}, "Effect of the undo"));
-  /** @param {Event} event */
-  const submit = (event) => {
-    event.preventDefault();
-    outcome.apply();
-  };
-  return h(
-    "form",
-    { class: "site", submit },
-    h(
-      "div",
-      { class: "sheet" },
-      h("h2", {}, `Undo change ${number}?`),
-      h("p", {}, sentence(headline || summary)),
-      h("p", { class: "muted" }, who ? `${who}, ` : "", moment(new Date(time))),
-      h("p", { class: "muted" }, "Later changes stay. You can undo the undo too."),
-    ),
-    outcome.node,
+  return confirmationForm(
+    outcome,
+    h("h2", {}, `Undo change ${number}?`),
+    h("p", {}, sentence(headline || summary)),
+    h("p", { class: "muted" }, who ? `${who}, ` : "", moment(new Date(time))),
+    h("p", { class: "muted" }, "Later changes stay. You can undo the undo too."),
   );
 }

@@ -5,7 +5,7 @@ import { h } from "../../../dom.js";
 import { page } from "../../../parts.js";
 import { member } from "../form.js";
 import { reopen } from "../link.js";
-import { panel } from "../panel.js";
+import { confirmationForm, panel } from "../panel.js";
 import { checkCurrent, otherRouters } from "./conflicts.js";
 import { Draft } from "./draft.js";
 import { parseRule } from "./hostnames.js";
@@ -42,28 +42,17 @@ export function removalForm(context, site) {
     },
     (/** @type {Error} */ error) => outcome.update(error.message),
   );
-  /** @param {Event} event */
-  const submit = (event) => {
-    event.preventDefault();
-    outcome.apply();
-  };
-  return h(
-    "form",
-    { class: "site", submit },
+  return confirmationForm(
+    outcome,
+    h("h2", { tabindex: "-1" }, "Delete this site?"),
+    h("p", {}, "This removes the following objects, which nothing else uses:"),
     h(
-      "div",
-      { class: "sheet" },
-      h("h2", { tabindex: "-1" }, "Delete this site?"),
-      h("p", {}, "This removes the following objects, which nothing else uses:"),
-      h(
-        "ul",
-        {},
-        objects.map(
-          (one) => one && h("li", {}, `${one.kind.slice(0, -1)} `, h("code", {}, one.name)),
-        ),
+      "ul",
+      {},
+      objects.map(
+        (one) => one && h("li", {}, `${one.kind.slice(0, -1)} `, h("code", {}, one.name)),
       ),
-      h("p", { class: "muted" }, "You can undo this in the edit history."),
     ),
-    outcome.node,
+    h("p", { class: "muted" }, "You can undo this in the edit history."),
   );
 }

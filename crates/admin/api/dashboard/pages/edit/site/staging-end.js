@@ -6,7 +6,7 @@ import { get } from "../../../api.js";
 import { h, put } from "../../../dom.js";
 import { page, prose } from "../../../parts.js";
 import { isProblem } from "../../../status.js";
-import { panel } from "../panel.js";
+import { confirmationForm, panel } from "../panel.js";
 import { fullName } from "./catalog.js";
 import { checkCurrent } from "./conflicts.js";
 import { Draft } from "./draft.js";
@@ -50,27 +50,16 @@ export async function stagingEndForm(context, promotes) {
       change();
     });
   } else plan();
-  /** @param {Event} event */
-  const submit = (event) => {
-    event.preventDefault();
-    outcome.apply();
-  };
   const staging = h("code", {}, initial["staging-server"]);
   const effect = promotes
     ? ["All users get ", staging, " with their next request. It replaces production."]
     : ["The users of ", staging, " get production with their next request."];
-  return h(
-    "form",
-    { class: "site", submit },
-    h(
-      "div",
-      { class: "sheet" },
-      h("h2", {}, promotes ? "Promote staging?" : "Go back to production?"),
-      h("p", {}, effect),
-      warning,
-      h("p", { class: "muted" }, "You can undo this in the edit history."),
-    ),
-    outcome.node,
+  return confirmationForm(
+    outcome,
+    h("h2", {}, promotes ? "Promote staging?" : "Go back to production?"),
+    h("p", {}, effect),
+    warning,
+    h("p", { class: "muted" }, "You can undo this in the edit history."),
   );
 }
 
