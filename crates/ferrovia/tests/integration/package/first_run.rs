@@ -32,13 +32,14 @@ start
 "#;
 
 /// Everything that the user does after opening the link: a field and its text, or a click.
-const ACTIONS: [(&str, Option<&str>); 10] = [
+const ACTIONS: [(&str, Option<&str>); 11] = [
     ("[name=name]", Some("ann")),
     ("[name=password]", Some("correct horse")),
     ("[name=email]", Some("ann@example.org")),
     ("button.main", None),
     ("[name=address]", Some("notes.example.org")),
     ("[name=server]", Some("127.0.0.1:3000")),
+    ("[aria-label='Access control'] summary", None),
     ("[name=login]", None),
     ("[name=user]", Some("tom")),
     ("[name=password]", Some("battery staple")),
@@ -88,6 +89,7 @@ fn check_waf_switch(browser: &mut Browser, directory: &TempDir) {
     // The query loads a new document. The current page has such a link too, until it is replaced.
     browser.navigate("http://127.0.0.1:8080/dashboard/?list#/sites");
     click(browser, "a[href*='editor/sites/']");
+    click(browser, "[aria-label=Features] summary");
     click(browser, "[name=waf]");
     browser.evaluate("document.querySelector('[name=waf-mode]').focus()");
     browser.press_key("ArrowDown");
@@ -101,6 +103,7 @@ fn check_waf_switch(browser: &mut Browser, directory: &TempDir) {
 
     std::fs::remove_dir_all(directory.join("root/usr/share/ferrovia/crs")).expect("the rules");
     browser.navigate("http://127.0.0.1:8080/dashboard/?reload#/editor");
+    click(browser, "[aria-label=Features] summary");
     click(browser, "[name=waf]");
     browser.wait_for_text("The OWASP rules are not installed.");
 }
