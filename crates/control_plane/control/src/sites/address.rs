@@ -35,9 +35,13 @@ impl SiteAddress {
         (shape(rule) == expected).then(|| Self { hostnames, path: path.to_owned() })
     }
 
-    /// Reads the rule of a path. Only that of a top-level router has hostnames.
+    /// Reads the rule of a path that the form can write. Only that of a top-level router has
+    /// hostnames.
     pub(super) fn parse_path(rule: &str) -> Option<Self> {
         let path = arguments(rule).into_iter().nth_back(1)?;
+        if path.contains(|it: char| it.is_whitespace() || "?#*\\,;{}%".contains(it)) {
+            return None;
+        }
         let condition = format!("Path(`{path}`) || PathPrefix(`{path}/`)");
         if rule == condition {
             return Some(Self { hostnames: Vec::new(), path: path.to_owned() });

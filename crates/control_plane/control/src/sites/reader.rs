@@ -65,7 +65,7 @@ impl SiteReader {
     pub fn site_of(&self, router: &str) -> Option<SiteDefinition> {
         let router = local_name(router);
         let mut owners = Vec::from_iter(router.strip_suffix(REDIRECT_SUFFIX));
-        if SiteRole::in_file(router, self.router(router)?).is_some() {
+        if SiteRole::in_form(router, self.router(router)?).is_some() {
             owners.extend(self.ancestors(router).into_iter().rev().chain(site_names(router)));
         }
         let mut sites = owners.into_iter().filter_map(|owner| self.read(owner));
@@ -136,7 +136,7 @@ impl SiteReader {
     /// Returns the first router with a role that has exactly these parents.
     fn child(&self, role: SiteRole, wanted: &[&str]) -> Option<&str> {
         let is_match = |(name, router): &(&str, &Router)| {
-            SiteRole::in_file(name, router) == Some(role) && is_below(router, wanted)
+            SiteRole::in_form(name, router) == Some(role) && is_below(router, wanted)
         };
         Some(self.members(wanted[0]).find(is_match)?.0)
     }
@@ -156,7 +156,7 @@ impl SiteReader {
                 false => hostnames.is_empty() && is_below(router, parents),
             };
             let service = local_name(&router.service).to_owned();
-            (is_member && SiteRole::in_file(name, router) == Some(SiteRole::Path))
+            (is_member && SiteRole::in_form(name, router) == Some(SiteRole::Path))
                 .then(|| SitePath { path, router: name.to_owned(), service })
         };
         let members = BTreeMap::from_iter(self.members(site).chain(self.members(parents[0])));

@@ -39,7 +39,17 @@ impl SiteRole {
         })
     }
 
-    pub(super) fn in_file(name: &str, router: &Router) -> Option<Self> {
+    /// Returns the role that the form edits. Unlike protection, it takes no merely similar name
+    /// for a fallback.
+    pub(super) fn in_form(name: &str, router: &Router) -> Option<Self> {
+        let numbered = name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok());
+        let is_fallback_name = numbered.map_or(name, |(stem, _)| stem).ends_with(FALLBACK);
+        let is_marked = MARKS.iter().any(|(_, mark, _)| router.description.starts_with(mark));
+        let role = Self::in_file(name, router)?;
+        (role != Self::Fallback || is_marked || is_fallback_name).then_some(role)
+    }
+
+    fn in_file(name: &str, router: &Router) -> Option<Self> {
         let is_child = !router.parent_refs.is_empty();
         match MARKS.iter().find(|(_, mark, _)| is_child && router.description.starts_with(mark)) {
             Some((.., role)) => Some(*role),
