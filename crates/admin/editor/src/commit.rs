@@ -328,7 +328,8 @@ impl Editor {
         hashes: &IfMatchHashes,
         settings: &Settings,
     ) -> Result<Committed, EditorError> {
-        let replacements = draft_undo(entry, author, hashes, settings)?;
+        let files = draft_undo(entry, author, hashes, settings, &|_, _| None)?;
+        let replacements = files.into_iter().map(|file| file.replacement).collect();
         let mut taken_back = self.commit(replacements, author, settings)?;
         if entry.keep_before.is_some() {
             taken_back.durability.defer_not_durable(self.history.mark_resolved(entry))?;

@@ -145,9 +145,10 @@ impl FileDrafts {
         &mut self,
         file: &str,
         config_dir: &ConfigDir,
+        fold: Folder<'_>,
         edit: impl FnOnce(&str) -> Result<String, EditorError>,
     ) -> Result<(), EditorError> {
-        let draft = self.open(file, config_dir, &|_, _| None)?;
+        let draft = self.open(file, config_dir, fold)?;
         draft.new_content = edit(&draft.new_content)?;
         draft.finish()
     }

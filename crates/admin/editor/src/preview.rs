@@ -86,7 +86,16 @@ impl Editor {
                 (None, KeyPathSegment::Name(name)) => Some(name.to_ascii_lowercase()),
                 _ => None,
             });
-        let names: BTreeSet<String> = names.collect::<Option<_>>()?;
+        self.fold_around(file, text, &names.collect::<Option<_>>()?)
+    }
+
+    /// Folds all objects but those with these names, which are in lowercase.
+    pub(crate) fn fold_around(
+        &self,
+        file: &str,
+        text: &str,
+        names: &BTreeSet<String>,
+    ) -> Option<FoldedText> {
         let (redactions, state) =
             (self.redactions.find(file, text)?, Arc::clone(&self.state.borrow()));
         let source = active_files::loaded_files(&state)

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use config::static_config::Editor as Settings;
+use config_edit::FoldedText;
 use revisions::diff;
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::api_request::EditorRequest;
 use crate::authorization::Principal;
-use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
-use crate::drafts::{DraftedFile, FileDrafts, IfMatchHashes, changed_paths};
+use crate::config_dir::{ConfigDir, sha256_hex};
+use crate::drafts::{DraftedFile, FileDrafts, Folder, IfMatchHashes, changed_paths};
 use crate::error::EditorError;
 use crate::history::{ChangedFile, HistoryEntry};
 use crate::{Author, Editor, accounts, host_scope};
@@ -25,10 +26,19 @@ impl Editor {
     ) -> Result<Value, EditorError> {
         let entry = self.history.find(number)?;
         let author = Author::new(principal, request, Some(&entry));
-        let replacements = draft_undo(&entry, &author, &IfMatchHashes::Any, settings)?;
-        let files =
-            replacements.into_iter().map(|it| DraftedFile { replacement: it, folded: None });
-        self.preview_files(&Vec::from_iter(files), &author)
+        let fold = |file: &str, text: &str| self.fold_for_undo(&entry, file, text);
+        let files = draft_undo(&entry, &author, &IfMatchHashes::Any, settings, &fold)?;
+        self.preview_files(&files, &author)
+    }
+
+    /// Folds a large file, unless the undo needs folded lines to find its place.
+    fn fold_for_undo(&self, entry: &HistoryEntry, file: &str, text: &str) -> Option<FoldedText> {
+        let ChangedFile { paths, hunks, .. } = entry.files.iter().find(|it| it.file == file)?;
+        // Such a path is `.http.routers.NAME.rule`.
+        let names = paths.iter().filter_map(|path| path.split('.').nth(3));
+        let folded = self.fold_around(file, text, &names.map(str::to_ascii_lowercase).collect())?;
+        let reverted = folded.unfold(&diff::revert_hunks(folded.text(), hunks)?)?;
+        (reverted == diff::revert_hunks(text, hunks)?).then_some(folded)
     }
 
     pub(crate) fn undo_change(
@@ -58,7 +68,8 @@ pub(crate) fn draft_undo(
     author: &Author<'_>,
     hashes: &IfMatchHashes,
     settings: &Settings,
-) -> Result<Vec<FileReplacement>, EditorError> {
+    fold: Folder<'_>,
+) -> Result<Vec<DraftedFile>, EditorError> {
     if author.hosts.is_some() && entry.who.as_deref() != author.name {
         return Err(host_scope::scope_error("undo other users' changes"));
     }
@@ -82,7 +93,7 @@ pub(crate) fn draft_undo(
         if hunks.is_empty() {
             return Err(EditorError::undo_conflict("this change is too large to undo"));
         }
-        drafts.replace_content(file, &config_dir, |text| {
+        drafts.replace_content(file, &config_dir, fold, |text| {
             let today = text;
             let text = diff::revert_hunks(today, hunks).ok_or_else(since)?;
             // The same lines may now appear elsewhere in the file.
@@ -96,9 +107,9 @@ pub(crate) fn draft_undo(
         })?;
     }
     drafts.check_hashes(hashes)?;
-    let mut replacements = drafts.into_replacements();
-    for replacement in replacements.iter_mut().filter(|it| created.contains(&it.target.name)) {
-        replacement.new_content.clear();
+    let mut files = drafts.into_files();
+    for file in files.iter_mut().filter(|it| created.contains(&it.replacement.target.name)) {
+        file.replacement.new_content.clear();
     }
-    Ok(replacements)
+    Ok(files)
 }

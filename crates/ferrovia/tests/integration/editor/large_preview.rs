@@ -29,6 +29,30 @@ fn large_file() -> String {
 }
 
 #[test]
+fn preview_of_an_undo_shows_what_the_undo_then_does() {
+    let stage = Stage::with_token(&[("r.yml", &large_file())]);
+    let router = json!({"rule": "Host(`any.test`)", "service": "noop@internal"});
+    let changes = [
+        json!({"path": ["http", "routers", "s18", "rule"], "value": "Host(`any.test`)"}),
+        json!({"path": ["http", "routers", "added"], "value": router}),
+        json!({"path": ["http", "routers", "with.dots"], "value": router}),
+        json!({"path": ["http", "routers", "s25"], "remove": true}),
+    ];
+    for (index, change) in changes.iter().enumerate() {
+        stage.applied(json!([change]));
+        let call = |action| {
+            stage.call(&format!("POST history/{}/{action}", 2 * index + 1), TOKEN, &json!({}))
+        };
+        let ((status, preview), (undo_status, undone)) = (call("preview"), call("undo"));
+        assert_eq!([status, undo_status], [200, 200], "{change}");
+        for key in ["/summary", "/routes", "/files/0/text"] {
+            assert_eq!(preview.pointer(key), undone.pointer(key), "{change}");
+        }
+        assert_eq!(stage.file("r.yml"), large_file());
+    }
+}
+
+#[test]
 fn preview_and_apply_return_the_same_status_diagnostics_and_diff() {
     let stage = Stage::with_token(&[("r.yml", &large_file())]);
     let router = |rule: &str| json!({"rule": rule, "service": "noop@internal", "priority": 99});
