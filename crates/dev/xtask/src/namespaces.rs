@@ -1,8 +1,11 @@
 //! Runs a command of this program in its own network, mount and PID namespaces.
 
+use std::ffi::OsStr;
+use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use testkit::temp_dir::TempDir;
 
 use crate::external_programs::run_shell;
 
@@ -17,6 +20,23 @@ pub(crate) fn rerun_command() -> Result<Command> {
     Ok(command)
 }
 
+/// Runs this command again in new namespaces, with more arguments and a new [`directory`], which
+/// stays after a failure.
+pub(crate) fn rerun_in_directory(name: &str, arguments: &[&OsStr]) -> Result<()> {
+    let directory = TempDir::create(name)?;
+    let status = rerun_command()?.args(arguments).env(DIRECTORY_ENV_VAR, &directory.0).status();
+    if !status.context("setpriv")?.success() {
+        let directory = std::mem::ManuallyDrop::new(directory);
+        bail!("the run failed; the logs and data directories are in {}", directory.0.display());
+    }
+    Ok(())
+}
+
+/// Returns the directory of a process that [`rerun_in_directory`] has started.
+pub(crate) fn directory() -> Option<PathBuf> {
+    std::env::var_os(DIRECTORY_ENV_VAR).map(PathBuf::from)
+}
+
 /// Fails unless this process's namespaces are new and empty.
 pub(crate) fn ensure_isolated() -> Result<()> {
     let links = run_shell("ip -oneline link")?;
@@ -24,3 +44,5 @@ pub(crate) fn ensure_isolated() -> Result<()> {
     ensure!(is_isolated, "this process is not in namespaces of its own");
     Ok(())
 }
+
+const DIRECTORY_ENV_VAR: &str = "FERROVIA_RUN_DIRECTORY";

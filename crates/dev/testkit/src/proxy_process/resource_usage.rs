@@ -33,6 +33,11 @@ impl ProxyProcess {
         Ok(fs::read_dir(format!("/proc/{}/fd", self.pid()))?.count())
     }
 
+    /// Returns the number of threads.
+    pub fn thread_count(&self) -> Result<usize> {
+        Ok(fs::read_dir(format!("/proc/{}/task", self.pid()))?.count())
+    }
+
     /// Returns the total CPU time.
     pub fn cpu_time(&self) -> Result<Duration> {
         let [user, system] = self.cpu_times()?;

@@ -54,7 +54,7 @@ pub(super) fn run(
 
 /// Times one request on a new connection, with windows that fill a long link. Also returns the bytes
 /// received.
-pub(super) fn time_request(
+pub(crate) fn time_request(
     server: SocketAddr,
     tls: &Arc<rustls::ClientConfig>,
     (request, upload_bytes): (&BenchRequest, usize),

@@ -15,7 +15,7 @@ mod goal_table;
 mod goals;
 mod h2load;
 mod handshake;
-mod http3;
+pub(crate) mod http3;
 pub(crate) mod instructions;
 mod isolation;
 mod load_stats;

@@ -77,6 +77,7 @@ impl Cluster {
             release: Cell::new(Release::first(topology.has_data_nodes())),
         };
         for node in &cluster.nodes {
+            node.set_clock_offset(0)?;
             cluster.configure(node, node.name())?;
             let token = || cluster.nodes[0].run_command(&["cluster", "token", "--role=data"]);
             node.write_file("secret", &if node.is_control { SECRET.to_owned() } else { token()? })?;

@@ -6,20 +6,20 @@ use serde_json::{Value, json};
 
 use super::node::{DATA_DIR, Node};
 
-pub(super) const WEB_PORT: u16 = 8000;
-pub(super) const API_PORT: u16 = 8080;
-pub(super) const TLS_PORT: u16 = 8443;
-pub(super) const INTRANET_HOSTNAME: &str = "intranet.home.arpa";
-pub(super) const API_TOKEN: &str = "0123456789abcdef01234567";
-pub(super) const SECRET: &str = "0123456789abcdef0123456789abcdef";
-pub(super) const ROUTES_FILE: &str = "dynamic/routes.yml";
+pub(crate) const WEB_PORT: u16 = 8000;
+pub(crate) const API_PORT: u16 = 8080;
+pub(crate) const TLS_PORT: u16 = 8443;
+pub(crate) const INTRANET_HOSTNAME: &str = "intranet.home.arpa";
+pub(crate) const API_TOKEN: &str = "0123456789abcdef01234567";
+pub(crate) const SECRET: &str = "0123456789abcdef0123456789abcdef";
+pub(crate) const ROUTES_FILE: &str = "dynamic/routes.yml";
 /// Servers that get overrides and no requests. The last one's weight counts down.
-pub(super) const SERVERS: [&str; 3] =
+pub(crate) const SERVERS: [&str; 3] =
     ["http://127.0.0.1:1", "http://127.0.0.1:2", "http://127.0.0.1:3"];
-pub(super) const INITIAL_WEIGHT: u64 = 10_000;
+pub(crate) const INITIAL_WEIGHT: u64 = 10_000;
 
 /// `cluster` has the node's name, and the options that tell where the other nodes are.
-pub(super) fn static_config(node: &Node, mut cluster: Value) -> Value {
+pub(crate) fn static_config(node: &Node, mut cluster: Value) -> Value {
     cluster["secretFile"] = json!(node.path("secret"));
     let mut all = json!({
         "log": {"level": "INFO"},
@@ -43,14 +43,14 @@ pub(super) fn static_config(node: &Node, mut cluster: Value) -> Value {
 }
 
 /// Adds what [`intranet_router`] needs to a static configuration.
-pub(super) fn add_local_ca(config: &mut Value, node: &Node) {
+pub(crate) fn add_local_ca(config: &mut Value, node: &Node) {
     config["entryPoints"]["websecure"] = json!({"address": format!(":{TLS_PORT}")});
     if node.is_control {
         config["certificatesResolvers"] = json!({"lan": {"local": {}}});
     }
 }
 
-pub(super) fn intranet_router() -> Value {
+pub(crate) fn intranet_router() -> Value {
     json!({
         "rule": format!("Host(`{INTRANET_HOSTNAME}`)"), "entryPoints": ["websecure"],
         "service": "app", "tls": {"certResolver": "lan"},
@@ -58,7 +58,7 @@ pub(super) fn intranet_router() -> Value {
 }
 
 /// Returns the change that makes `/edited` report a number in a header.
-pub(super) fn edit_request(number: u64) -> Value {
+pub(crate) fn edit_request(number: u64) -> Value {
     let router = json!({
         "rule": "Path(`/edited`)", "entryPoints": ["web"], "service": "noop@internal",
         "middlewares": ["edit"],
@@ -70,7 +70,7 @@ pub(super) fn edit_request(number: u64) -> Value {
 
 /// Returns the routes of a generation, which `/` reports in a header. Generation 0 predates the
 /// run, and has no password on `/private`.
-pub(super) fn routes_config(generation: u64, upstream: SocketAddr, issuer: &str) -> Value {
+pub(crate) fn routes_config(generation: u64, upstream: SocketAddr, issuer: &str) -> Value {
     let router = |prefix: &str, service: &str, middlewares: &[&str]| {
         let rule = format!("PathPrefix(`{prefix}`)");
         json!({"rule": rule, "entryPoints": ["web"], "service": service, "middlewares": middlewares})

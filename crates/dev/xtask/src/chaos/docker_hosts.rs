@@ -13,9 +13,9 @@ use testkit::upstream::MockUpstream;
 use super::node::Node;
 use super::site;
 
-pub(super) const HOST_COUNT: usize = 2;
+pub(crate) const HOST_COUNT: usize = 2;
 
-pub(super) struct DockerHosts {
+pub(crate) struct DockerHosts {
     daemons: [MockUpstream; HOST_COUNT],
     /// The port that all containers publish.
     upstream_port: u16,
@@ -24,7 +24,7 @@ pub(super) struct DockerHosts {
 }
 
 /// A node's response to a request for one container.
-pub(super) struct ContainerSample {
+pub(crate) struct ContainerSample {
     number: usize,
     is_served: bool,
     /// `None` if it changed during the request.
@@ -50,7 +50,7 @@ enum State {
 
 impl DockerHosts {
     /// Starts the daemons, with two containers each.
-    pub(super) fn start(upstream_port: u16) -> Result<Self> {
+    pub(crate) fn start(upstream_port: u16) -> Result<Self> {
         let daemons = [site::start_mock()?, site::start_mock()?];
         let hosts = Self { daemons, upstream_port, containers: Mutex::default() };
         for number in 0..2 * HOST_COUNT {
@@ -60,7 +60,7 @@ impl DockerHosts {
     }
 
     /// Returns the value of `providers.docker`.
-    pub(super) fn provider_config(&self) -> Value {
+    pub(crate) fn provider_config(&self) -> Value {
         let mut hosts = json!({});
         for (host, daemon) in self.daemons.iter().enumerate() {
             let endpoint = format!("tcp://{}", site::routed_address(daemon));
@@ -69,12 +69,12 @@ impl DockerHosts {
         json!({"hosts": hosts})
     }
 
-    pub(super) fn port(&self, host: usize) -> u16 {
+    pub(crate) fn port(&self, host: usize) -> u16 {
         self.daemons[host].address().port()
     }
 
     /// Returns the new container's number.
-    pub(super) fn start_container(&self, host: usize) -> usize {
+    pub(crate) fn start_container(&self, host: usize) -> usize {
         let number = self.containers().len();
         self.containers().push(Container { number, host, state: State::Started });
         self.update_list(host);
@@ -82,7 +82,7 @@ impl DockerHosts {
     }
 
     /// Withdraws the oldest container of a host, and returns its number.
-    pub(super) fn withdraw_container(&self, host: usize) -> usize {
+    pub(crate) fn withdraw_container(&self, host: usize) -> usize {
         let number = self.running_on(host)[0];
         self.containers()[number].state = State::Withdrawn;
         self.update_list(host);
@@ -90,7 +90,7 @@ impl DockerHosts {
     }
 
     /// Checks that a node serves exactly the running containers.
-    pub(super) fn check_routes(&self, node: &Node) -> Result<()> {
+    pub(crate) fn check_routes(&self, node: &Node) -> Result<()> {
         let containers = self.containers().clone();
         for Container { number, state, .. } in containers {
             let is_served = is_served(node, number)?;
@@ -105,7 +105,7 @@ impl DockerHosts {
     }
 
     /// Records that all changes have reached the data nodes, and must stay.
-    pub(super) fn settle(&self) {
+    pub(crate) fn settle(&self) {
         for container in self.containers().iter_mut() {
             container.state =
                 if container.state.is_running() { State::Routed } else { State::Gone };
@@ -113,7 +113,7 @@ impl DockerHosts {
     }
 
     /// Sends a request for a random container. Half of the samples are of running ones.
-    pub(super) fn sample(&self, node: &Node) -> Result<ContainerSample> {
+    pub(crate) fn sample(&self, node: &Node) -> Result<ContainerSample> {
         let mut candidates = self.containers().clone();
         if fastrand::bool() {
             candidates.retain(|container| container.state.is_running());
@@ -157,7 +157,7 @@ impl DockerHosts {
 
 impl ContainerSample {
     /// Checks the sample of a data node. `served` has the containers that it has served before.
-    pub(super) fn check(&self, served: &mut BTreeSet<usize>) -> Result<()> {
+    pub(crate) fn check(&self, served: &mut BTreeSet<usize>) -> Result<()> {
         let Self { number, is_served, state } = *self;
         if is_served {
             ensure!(state != Some(State::Gone), "the withdrawn container {number} has returned");

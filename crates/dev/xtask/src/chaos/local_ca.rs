@@ -14,7 +14,7 @@ use super::Run;
 use super::configuration::{INTRANET_HOSTNAME, TLS_PORT};
 use super::node::{Node, WAIT_TIMEOUT};
 
-pub(super) struct IntranetClient {
+pub(crate) struct IntranetClient {
     config: Arc<ClientConfig>,
 }
 
@@ -29,7 +29,7 @@ impl Run<'_> {
 }
 
 impl IntranetClient {
-    fn new(root_pem: &str) -> Result<Self> {
+    pub(crate) fn new(root_pem: &str) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(root_pem.as_bytes())?)?;
         let mut config = ClientConfig::builder_with_provider(aws_lc_rs::default_provider().into())
@@ -42,7 +42,7 @@ impl IntranetClient {
     }
 
     /// Fails unless all of these nodes have a trusted certificate.
-    pub(super) fn check(&self, nodes: &[Node]) -> Result<()> {
+    pub(crate) fn check(&self, nodes: &[Node]) -> Result<()> {
         for node in nodes {
             if let Some(error) = self.find_certificate_error(node)? {
                 bail!("{} has an untrusted certificate: {error}", node.name());

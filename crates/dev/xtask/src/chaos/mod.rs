@@ -6,33 +6,31 @@
 //! their timing. Rounds of [`deployments`] come first, because they may replace all nodes at once.
 
 mod cluster;
-mod configuration;
+pub(crate) mod configuration;
 mod convergence;
 mod deployments;
 mod docker_drills;
-mod docker_hosts;
+pub(crate) mod docker_hosts;
 mod edit_effects;
 mod edit_ledger;
 mod editors;
 mod etcd;
 mod faults;
 mod ledger;
-mod local_ca;
+pub(crate) mod local_ca;
 mod membership;
-mod network;
-mod node;
+pub(crate) mod network;
+pub(crate) mod node;
 mod probe;
 mod release;
-mod site;
+pub(crate) mod site;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use testkit::temp_dir::TempDir;
+use anyhow::{Result, bail, ensure};
 
 use self::cluster::{Cluster, Topology};
 use self::editors::Editors;
@@ -60,9 +58,6 @@ Needs root, iproute2, nftables and libfaketime.
   --seed S          selects the faults and writes; default: random
   --binary PATH     default: a release build of this workspace
 ";
-
-/// Tells the process inside the namespaces where its directory is.
-const DIRECTORY_ENV_VAR: &str = "FERROVIA_CHAOS_DIRECTORY";
 
 pub(crate) fn run(mut options: Options) -> Result<()> {
     let name = options.take_value("--topology")?.unwrap_or_else(|| "pair".to_owned());
@@ -93,9 +88,11 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     }
     node::find_libfaketime()?;
     let binary = find_or_build_ferrovia(binary.as_deref(), "release")?;
-    let Some(directory) = std::env::var_os(DIRECTORY_ENV_VAR) else { return run_isolated(&binary) };
+    let Some(directory) = namespaces::directory() else {
+        return namespaces::rerun_in_directory("chaos", &["--binary".as_ref(), binary.as_ref()]);
+    };
     println!("topology {name}, seed {seed}");
-    let cluster = Cluster::create(topology, &binary, Path::new(&directory))?;
+    let cluster = Cluster::create(topology, &binary, &directory)?;
     run_cluster(&cluster, seed, &schedule)
 }
 
@@ -105,22 +102,6 @@ struct Schedule {
     faults: Option<Duration>,
     /// The faults go on until this many edits are in effect.
     edits: usize,
-}
-
-/// Runs this command again in new namespaces.
-fn run_isolated(binary: &Path) -> Result<()> {
-    let directory = TempDir::create("chaos")?;
-    let status = namespaces::rerun_command()?
-        .arg("--binary")
-        .arg(binary)
-        .env(DIRECTORY_ENV_VAR, &directory.0)
-        .status()
-        .context("setpriv")?;
-    if !status.success() {
-        let directory = std::mem::ManuallyDrop::new(directory);
-        bail!("the run failed; the logs and data directories are in {}", directory.0.display());
-    }
-    Ok(())
 }
 
 fn run_cluster(cluster: &Cluster, seed: u64, schedule: &Schedule) -> Result<()> {

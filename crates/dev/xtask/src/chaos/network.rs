@@ -9,13 +9,13 @@ use crate::external_programs::run_shell;
 use crate::namespaces;
 
 /// Hosts reach this process's loopback ports at this address.
-pub(super) const ROUTER: Ipv4Addr = Ipv4Addr::new(10, 63, 255, 1);
-pub(super) const CLUSTER_PORT: u16 = 4242;
-pub(super) const ETCD_PORT: u16 = 2379;
-pub(super) const ETCD_PEER_PORT: u16 = 2380;
+pub(crate) const ROUTER: Ipv4Addr = Ipv4Addr::new(10, 63, 255, 1);
+pub(crate) const CLUSTER_PORT: u16 = 4242;
+pub(crate) const ETCD_PORT: u16 = 2379;
+pub(crate) const ETCD_PEER_PORT: u16 = 2380;
 
 /// Makes this namespace a router. Fails unless it is new and empty.
-pub(super) fn create() -> Result<()> {
+pub(crate) fn create() -> Result<()> {
     namespaces::ensure_isolated()?;
     // libfaketime names its shared memory by PID, which repeats in other runs.
     run_shell(&format!(
@@ -45,28 +45,28 @@ pub(super) fn create() -> Result<()> {
 }
 
 /// Cuts the connections that each first address makes to the second. Their packets are dropped.
-pub(super) fn cut_links(links: impl IntoIterator<Item = (Ipv4Addr, Ipv4Addr)>) -> Result<()> {
+pub(crate) fn cut_links(links: impl IntoIterator<Item = (Ipv4Addr, Ipv4Addr)>) -> Result<()> {
     let add = |(from, to)| format!("add element ip chaos cuts {{ {from} . {to} }};");
     run_shell(&format!("nft '{}'", links.into_iter().map(add).collect::<String>())).map(drop)
 }
 
 /// Drops the packets from a host to the mock on this port.
-pub(super) fn cut_mock(from: Ipv4Addr, port: u16) -> Result<()> {
+pub(crate) fn cut_mock(from: Ipv4Addr, port: u16) -> Result<()> {
     run_shell(&format!("nft 'add element ip chaos mock_cuts {{ {from} . {port} }}'")).map(drop)
 }
 
-pub(super) fn restore_links() -> Result<()> {
+pub(crate) fn restore_links() -> Result<()> {
     run_shell("nft 'flush set ip chaos cuts; flush set ip chaos mock_cuts'").map(drop)
 }
 
 /// A network namespace with one link to the router.
-pub(super) struct Host {
-    pub(super) name: String,
-    pub(super) address: Ipv4Addr,
+pub(crate) struct Host {
+    pub(crate) name: String,
+    pub(crate) address: Ipv4Addr,
 }
 
 impl Host {
-    pub(super) fn create(name: &str, number: usize) -> Result<Self> {
+    pub(crate) fn create(name: &str, number: usize) -> Result<Self> {
         let [gateway, address] = [1, 2].map(|last| Ipv4Addr::new(10, 63, number as u8, last));
         run_shell(&format!(
             "ip netns add {name}
@@ -82,14 +82,14 @@ impl Host {
     }
 
     /// Returns a command that runs its arguments on this host, with only the variables among them.
-    pub(super) fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", self.name)).args(["env", "-i"]);
         command
     }
 
     /// Sends a signal to all processes on this host. Returns `false` if there are none.
-    pub(super) fn signal(&self, signal: &str) -> Result<bool> {
+    pub(crate) fn signal(&self, signal: &str) -> Result<bool> {
         let list = format!("$(ip netns pids {})", self.name);
         let script = format!("for pid in {list}; do kill -{signal} $pid || true; echo $pid; done");
         Ok(!run_shell(&script)?.is_empty())

@@ -14,9 +14,9 @@ use testkit::proxy_process::ProxyProcess;
 use super::network::Host;
 use crate::external_programs::capture_output;
 
-pub(super) struct Node {
-    pub(super) host: Host,
-    pub(super) is_control: bool,
+pub(crate) struct Node {
+    pub(crate) host: Host,
+    pub(crate) is_control: bool,
     binary: PathBuf,
     directory: PathBuf,
     process: Mutex<Option<ProxyProcess>>,
@@ -24,32 +24,32 @@ pub(super) struct Node {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Status {
-    pub(super) phase: Phase,
+pub(crate) struct Status {
+    pub(crate) phase: Phase,
     /// The host has no node at the moment.
-    pub(super) is_absent: bool,
+    pub(crate) is_absent: bool,
     /// Counts the faults that excuse a failed request.
-    pub(super) outage_count: usize,
-    pub(super) start_count: usize,
-    pub(super) round: RoundStatus,
+    pub(crate) outage_count: usize,
+    pub(crate) start_count: usize,
+    pub(crate) round: RoundStatus,
 }
 
 /// What has happened to a node since the last convergence.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct RoundStatus {
-    pub(super) is_disk_full: bool,
+pub(crate) struct RoundStatus {
+    pub(crate) is_disk_full: bool,
     /// Its data directory was emptied or replaced by an old copy.
-    pub(super) is_wiped: bool,
+    pub(crate) is_wiped: bool,
     /// Its process was replaced, and its disk may lack what the previous one had in memory.
-    pub(super) may_lose_state: bool,
-    pub(super) is_restarted: bool,
+    pub(crate) may_lose_state: bool,
+    pub(crate) is_restarted: bool,
     /// All running control nodes may have been deployed with stale files.
-    pub(super) may_get_stale_files: bool,
-    pub(super) is_store_wiped: bool,
+    pub(crate) may_get_stale_files: bool,
+    pub(crate) is_store_wiped: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     /// Dead, frozen, or without its routes.
     #[default]
     Faulted,
@@ -59,49 +59,48 @@ pub(super) enum Phase {
 }
 
 impl Node {
-    pub(super) fn create(host: Host, is_control: bool, binary: &Path, root: &Path) -> Result<Self> {
+    pub(crate) fn create(host: Host, is_control: bool, binary: &Path, root: &Path) -> Result<Self> {
         let (binary, directory) = (binary.to_owned(), root.join(&host.name));
         let (process, status) = Default::default();
         let node = Self { host, is_control, binary, directory, process, status };
         fs::create_dir_all(node.path("dynamic"))?;
         mount_disk(&node.path("disk"), "32m")?;
-        node.set_clock_offset(0)?;
         Ok(node)
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.host.name
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }
 
     /// Replaces a file atomically.
-    pub(super) fn write_file(&self, name: &str, text: &str) -> Result<()> {
+    pub(crate) fn write_file(&self, name: &str, text: &str) -> Result<()> {
         fs::write(self.path("new"), text)?;
         Ok(fs::rename(self.path("new"), self.path(name))?)
     }
 
-    pub(super) fn append_line(&self, name: &str, line: &str) -> Result<()> {
+    pub(crate) fn append_line(&self, name: &str, line: &str) -> Result<()> {
         let mut file = File::options().create(true).append(true).open(self.path(name))?;
         Ok(writeln!(file, "{}", line.trim_end())?)
     }
 
-    pub(super) fn remove_dynamic_files(&self) -> Result<()> {
+    pub(crate) fn remove_dynamic_files(&self) -> Result<()> {
         self.replace_directory("dynamic", None)
     }
 
-    pub(super) fn status(&self) -> MutexGuard<'_, Status> {
+    pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn process(&self) -> MutexGuard<'_, Option<ProxyProcess>> {
+    pub(crate) fn process(&self) -> MutexGuard<'_, Option<ProxyProcess>> {
         self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs a command of the binary with this node's configuration.
-    pub(super) fn run_command(&self, args: &[&str]) -> Result<String> {
+    pub(crate) fn run_command(&self, args: &[&str]) -> Result<String> {
         capture_output(self.host.command().arg(&self.binary).args(args).arg(self.config_option()))
     }
 
@@ -110,7 +109,7 @@ impl Node {
     }
 
     /// Starts the process unless it is running. Each start has its own log.
-    pub(super) fn start(&self) -> Result<()> {
+    pub(crate) fn start(&self) -> Result<()> {
         if self.process().is_some() {
             return Ok(());
         }
@@ -123,19 +122,21 @@ impl Node {
         let directory = self.path(&format!("start-{starts:03}"));
         fs::create_dir(&directory)?;
         let mut command = self.host.command();
-        command
-            .arg(format!("CHAOS_NODE={}", self.name()))
-            .arg(format!("LD_PRELOAD={}", find_libfaketime()?.display()))
-            .arg(format!("FAKETIME_TIMESTAMP_FILE={}", self.path("clock").display()))
-            .args(["FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"])
-            .arg(&self.binary)
-            .arg(self.config_option());
+        command.arg(format!("CHAOS_NODE={}", self.name()));
+        if self.path("clock").exists() {
+            command
+                .arg(format!("LD_PRELOAD={}", find_libfaketime()?.display()))
+                .arg(format!("FAKETIME_TIMESTAMP_FILE={}", self.path("clock").display()))
+                .args(["FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1"])
+                .arg("NO_FAKE_STAT=1");
+        }
+        command.arg(&self.binary).arg(self.config_option());
         *self.process() = Some(ProxyProcess::spawn(&mut command, &directory)?);
         Ok(())
     }
 
     /// Ends whichever fault keeps the process from serving.
-    pub(super) fn recover(&self) -> Result<()> {
+    pub(crate) fn recover(&self) -> Result<()> {
         if self.status().phase == Phase::Faulted {
             self.host.signal("CONT")?;
             self.start()?;
@@ -149,7 +150,7 @@ impl Node {
         (status.phase, status.outage_count) = (Phase::Faulted, status.outage_count + 1);
     }
 
-    pub(super) fn kill(&self) -> Result<()> {
+    pub(crate) fn kill(&self) -> Result<()> {
         self.begin_outage();
         self.record_process_replaced();
         let had_crashed = self.check_running();
@@ -158,13 +159,13 @@ impl Node {
         had_crashed
     }
 
-    pub(super) fn freeze(&self) -> Result<()> {
+    pub(crate) fn freeze(&self) -> Result<()> {
         self.begin_outage();
         self.host.signal("STOP").map(drop)
     }
 
     /// Runs a binary upgrade to its end. Requests must not fail meanwhile.
-    pub(super) fn upgrade(&self) -> Result<()> {
+    pub(crate) fn upgrade(&self) -> Result<()> {
         let upgrades = || self.read_log().matches("serves now").count();
         let (before, started) = (upgrades(), Instant::now());
         self.record_process_replaced();
@@ -183,11 +184,11 @@ impl Node {
         round.may_lose_state |= round.is_disk_full;
     }
 
-    pub(super) fn read_log(&self) -> String {
+    pub(crate) fn read_log(&self) -> String {
         self.process().as_ref().map(ProxyProcess::read_log).unwrap_or_default()
     }
 
-    pub(super) fn check_running(&self) -> Result<()> {
+    pub(crate) fn check_running(&self) -> Result<()> {
         let log = self.read_log();
         // After an upgrade, a supervisor replaces a process that crashes.
         if let Some(line) = log.lines().find(|it| it.contains("panicked") || it.contains("crashed"))
@@ -198,11 +199,12 @@ impl Node {
         is_running.with_context(|| format!("{} has crashed", self.name()))
     }
 
-    pub(super) fn set_clock_offset(&self, offset_seconds: i64) -> Result<()> {
+    /// Without a call before its start, a node has the real clock.
+    pub(crate) fn set_clock_offset(&self, offset_seconds: i64) -> Result<()> {
         self.write_file("clock", &format!("{offset_seconds:+}\n"))
     }
 
-    pub(super) fn fill_disk(&self) -> Result<()> {
+    pub(crate) fn fill_disk(&self) -> Result<()> {
         self.status().round.is_disk_full = true;
         let mut ballast = File::create(self.path(BALLAST_FILE))?;
         match io::copy(&mut io::repeat(1).take(64 << 20), &mut ballast) {
@@ -211,18 +213,18 @@ impl Node {
         }
     }
 
-    pub(super) fn free_disk(&self) -> Result<()> {
+    pub(crate) fn free_disk(&self) -> Result<()> {
         File::create(self.path(BALLAST_FILE)).map(drop).context(BALLAST_FILE)
     }
 
     /// Copies the data directory as an operator would: again if a file vanishes meanwhile.
-    pub(super) fn back_up(&self) -> Result<()> {
+    pub(crate) fn back_up(&self) -> Result<()> {
         let copy = || self.replace_directory("backup", Some(DATA_DIR));
         copy().or_else(|_| copy()).or_else(|_| copy())
     }
 
     /// Replaces the data directory of a dead node by a copy of another one, or by an empty one.
-    pub(super) fn replace_data(&self, source: Option<&str>) -> Result<()> {
+    pub(crate) fn replace_data(&self, source: Option<&str>) -> Result<()> {
         let mut status = self.status();
         (status.round.is_wiped, status.round.may_lose_state) = (true, true);
         self.free_disk()?;
@@ -230,12 +232,12 @@ impl Node {
     }
 
     /// Runs `ferrovia backup`.
-    pub(super) fn save_archive(&self) -> Result<()> {
+    pub(crate) fn save_archive(&self) -> Result<()> {
         self.run_command(&["backup", &self.path(ARCHIVE_FILE).to_string_lossy()]).map(drop)
     }
 
     /// Runs `ferrovia restore` on a dead node, with the backup of any node.
-    pub(super) fn restore_archive(&self, source: &Self) -> Result<()> {
+    pub(crate) fn restore_archive(&self, source: &Self) -> Result<()> {
         let mut status = self.status();
         (status.round.is_wiped, status.round.may_lose_state) = (true, true);
         self.free_disk()?;
@@ -255,22 +257,22 @@ impl Node {
     }
 }
 
-pub(super) fn mount_disk(path: &Path, size: &str) -> Result<()> {
+pub(crate) fn mount_disk(path: &Path, size: &str) -> Result<()> {
     fs::create_dir_all(path)?;
     let options = format!("size={size},mode=700");
     capture_output(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(path))
         .map(drop)
 }
 
-pub(super) fn find_libfaketime() -> Result<PathBuf> {
+pub(crate) fn find_libfaketime() -> Result<PathBuf> {
     let arch = std::env::consts::ARCH;
     let path = PathBuf::from(format!("/usr/lib/{arch}-linux-gnu/faketime/libfaketimeMT.so.1"));
     ensure!(path.exists(), "libfaketime is not installed (Debian package: libfaketime)");
     Ok(path)
 }
 
-pub(super) const DATA_DIR: &str = "disk/data";
+pub(crate) const DATA_DIR: &str = "disk/data";
 const ARCHIVE_FILE: &str = "backup.tar.gz";
 const BALLAST_FILE: &str = "disk/ballast";
 /// The limit of every wait. It is far more than a healthy cluster needs on a busy machine.
-pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);

@@ -16,9 +16,9 @@ use super::configuration::{API_PORT, API_TOKEN, INITIAL_WEIGHT, SECRET, WEB_PORT
 use super::network::ROUTER;
 use super::node::{Node, WAIT_TIMEOUT};
 
-pub(super) const POOL_API_PATH: &str = "/api/http/services/pool@file/servers";
+pub(crate) const POOL_API_PATH: &str = "/api/http/services/pool@file/servers";
 
-pub(super) struct Site {
+pub(crate) struct Site {
     upstream: MockUpstream,
     discovery: MockUpstream,
     token_endpoint: MockUpstream,
@@ -26,17 +26,17 @@ pub(super) struct Site {
 
 /// A client that all nodes must deny.
 #[derive(Clone, Debug)]
-pub(super) enum Denial {
+pub(crate) enum Denial {
     /// The cookie of a session that has logged out.
     Logout(String),
     Ban(Ipv4Addr),
 }
 
 /// Numbers that only increase, by name.
-pub(super) type Counters = BTreeMap<Counter, u64>;
+pub(crate) type Counters = BTreeMap<Counter, u64>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Counter {
+pub(crate) enum Counter {
     /// The generation of the routes file.
     Routes,
     /// The number in the file that the editor writes.
@@ -46,7 +46,7 @@ pub(super) enum Counter {
 }
 
 impl Site {
-    pub(super) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let site = Self {
             upstream: start_mock()?,
             discovery: start_mock()?,
@@ -61,16 +61,16 @@ impl Site {
         Ok(site)
     }
 
-    pub(super) fn upstream(&self) -> SocketAddr {
+    pub(crate) fn upstream(&self) -> SocketAddr {
         routed_address(&self.upstream)
     }
 
-    pub(super) fn issuer(&self) -> String {
+    pub(crate) fn issuer(&self) -> String {
         format!("http://{}", routed_address(&self.discovery))
     }
 
     /// Runs the authorization code flow, and returns the session's cookie.
-    pub(super) fn log_in(&self, node: &Node) -> Result<String> {
+    pub(crate) fn log_in(&self, node: &Node) -> Result<String> {
         let redirect = get(node, "/account", "Accept: text/html\r\n")?;
         let location = redirect.head.header("Location").unwrap_or_default();
         let parameter = |name: &str| {
@@ -96,7 +96,7 @@ impl Site {
 
 impl Denial {
     /// Returns `true` if the node denies this client, and `false` if it serves it.
-    pub(super) fn is_enforced_on(&self, node: &Node) -> Result<bool> {
+    pub(crate) fn is_enforced_on(&self, node: &Node) -> Result<bool> {
         let (response, denied) = match self {
             Self::Logout(cookie) => (get(node, "/account", &format!("Cookie: {cookie}\r\n"))?, 401),
             Self::Ban(client) => (get(node, "/guarded", &format!("X-Client: {client}\r\n"))?, 429),
@@ -109,7 +109,7 @@ impl Denial {
     }
 }
 
-pub(super) fn fetch_counters(node: &Node) -> Result<Counters> {
+pub(crate) fn fetch_counters(node: &Node) -> Result<Counters> {
     let response = get(node, "/", "")?;
     let generation = response.head.header("X-Generation").filter(|_| response.status == 200);
     let generation = generation.with_context(|| format!("{}: {response:?}", node.name()))?;
@@ -123,12 +123,12 @@ pub(super) fn fetch_counters(node: &Node) -> Result<Counters> {
     .into())
 }
 
-pub(super) fn get(node: &Node, path: &str, headers: &str) -> Result<CompleteResponse> {
+pub(crate) fn get(node: &Node, path: &str, headers: &str) -> Result<CompleteResponse> {
     let response = send((node.host.address, WEB_PORT).into(), path, headers, None);
     response.with_context(|| format!("{}: {path}", node.name()))
 }
 
-pub(super) fn api_request(
+pub(crate) fn api_request(
     node: &Node,
     path: &str,
     body: Option<&Value>,
@@ -139,14 +139,14 @@ pub(super) fn api_request(
     response.with_context(|| format!("{}: {path}", node.name()))
 }
 
-pub(super) fn api_get(node: &Node, path: &str) -> Result<Value> {
+pub(crate) fn api_get(node: &Node, path: &str) -> Result<Value> {
     let response = api_request(node, path, None)?;
     ensure!(response.status == 200, "{}: {path}: {response:?}", node.name());
     Ok(serde_json::from_str(&response.body)?)
 }
 
 /// Sends a GET, or a POST if there is a body, on a new connection.
-pub(super) fn send(
+pub(crate) fn send(
     address: SocketAddr,
     path: &str,
     headers: &str,
@@ -180,19 +180,19 @@ fn sign_jwt(claims: &Value) -> String {
     format!("{text}.{}", URL_SAFE_NO_PAD.encode(hmac::sign(&key, text.as_bytes())))
 }
 
-pub(super) fn start_mock() -> Result<MockUpstream> {
+pub(crate) fn start_mock() -> Result<MockUpstream> {
     let reply = vec![MockReply { quiet: true, ..MockReply::default() }];
     let spec = UpstreamSpec { reply, ..UpstreamSpec::default() };
     MockUpstream::start_plaintext(spec, &RequestLog::default())
 }
 
-pub(super) fn json_reply(body: &Value) -> Option<MockReply> {
+pub(crate) fn json_reply(body: &Value) -> Option<MockReply> {
     let (headers, body) = (vec![JSON_CONTENT_TYPE.to_owned()], Some(body.to_string()));
     Some(MockReply { headers, body, quiet: true, ..MockReply::default() })
 }
 
 /// Returns the address at which the nodes reach a mock.
-pub(super) fn routed_address(mock: &MockUpstream) -> SocketAddr {
+pub(crate) fn routed_address(mock: &MockUpstream) -> SocketAddr {
     (ROUTER, mock.address().port()).into()
 }
 

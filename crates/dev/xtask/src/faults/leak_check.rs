@@ -155,7 +155,7 @@ fn routes_config(urls: &[String], version: u32) -> String {
 
 /// Misbehaves on a new plaintext or TLS connection: disconnects during a head, a body or a
 /// response, or sends garbage.
-fn run_misbehaving_client(web: SocketAddr, secure: SocketAddr, number: u64) {
+pub(crate) fn run_misbehaving_client(web: SocketAddr, secure: SocketAddr, number: u64) {
     let head = format!("GET /misfit HTTP/1.1\r\nHost: {HOST}\r\n");
     let chunked =
         format!("POST /misfit HTTP/1.1\r\nHost: {HOST}\r\nTransfer-Encoding: chunked\r\n\r\n");

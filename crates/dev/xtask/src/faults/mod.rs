@@ -9,7 +9,7 @@ mod config_fixtures;
 mod disk_full;
 mod fd_exhaustion;
 mod http2_floods;
-mod leak_check;
+pub(crate) mod leak_check;
 mod memory_cgroup;
 mod memory_limit;
 mod mixed;
