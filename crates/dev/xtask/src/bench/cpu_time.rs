@@ -174,7 +174,7 @@ impl Contender {
         // More than one connection per upstream and client, plus one per hundred requests, means
         // that upstream keep-alive is not working.
         let clients = match row {
-            Workload::Latency => h2load::MOSTLY_IDLE_CLIENTS,
+            Workload::Latency | Workload::Reloads => h2load::MOSTLY_IDLE_CLIENTS,
             row => row.http3().map_or(0, |work| work.connections * work.streams),
         };
         let most = 4 * clients.max(wrk::CONNECTIONS) as u64 + load.requests / 100;
@@ -211,12 +211,9 @@ impl Contender {
             Workload::Http2 => h2load(H2loadMode::Get),
             Workload::Grpc => h2load(H2loadMode::Call),
             Workload::Watched => h2load(H2loadMode::Steady),
-            Workload::Latency => {
-                // The other proxies would need a restart to reload.
-                let _changes = self.proxy_kind.reads_traefik_files().then(|| {
-                    let file = self.proxy.dir.join(DYNAMIC_FILE);
-                    ConfigChurn::start(file)
-                });
+            Workload::Latency => h2load(H2loadMode::SteadyOfMany),
+            Workload::Reloads => {
+                let _changes = ConfigChurn::start(self.proxy.dir.join(DYNAMIC_FILE));
                 h2load(H2loadMode::SteadyOfMany)
             }
             Workload::Upload1m => {

@@ -22,8 +22,8 @@ usage: cargo xtask bench [--only row,row] [--peers a,b] [--ferrovia PATH] [--sec
               download-h2, download-h1, upload-h2, upload-h1, websocket and tls-memory.
               The others: http1, watched, watched-limit, tls, handshake, http2, grpc, http3,
               http3-streams, http3-handshake, http3-body1m, http3-body100m, http3-upload1m, body1m,
-              upload1m, latency, cached, file1k, file100k, file1g, routers10k, routers10k-hostpath,
-              routers10k-path, nginx-service, memory
+              upload1m, latency, reloads, cached, file1k, file100k, file1g, routers10k,
+              routers10k-hostpath, routers10k-path, nginx-service, memory
   --peers     proxies to measure; default: ferrovia,haproxy,nginx,traefik,envoy,caddy
   --ferrovia  the binary to measure; default: built here with the profile `dist`
   --baseline  a second Ferrovia binary, which runs in the same rounds

@@ -44,9 +44,10 @@ pub(super) enum Workload {
     Body1m,
     /// HTTP/1.1 with keep-alive, requests of 1 MiB.
     Upload1m,
-    /// Small responses at a fixed rate over 1,000 connections, while the configuration changes ten
-    /// times per second.
+    /// Small responses at a fixed rate over 1,000 connections.
     Latency,
+    /// The same while the configuration changes ten times per second.
+    Reloads,
     /// HTTP/1.1 with keep-alive, small responses from the proxy's cache.
     Cached,
     /// HTTP/1.1 with keep-alive, through an `nginx` service with nginx's own directives.
@@ -69,7 +70,7 @@ pub(super) enum Workload {
 
 impl Workload {
     /// The rows that isolate one cost each.
-    const SYNTHETIC: [Self; 25] = [
+    const SYNTHETIC: [Self; 26] = [
         Self::Http1,
         Self::Watched,
         Self::WatchedLimit,
@@ -86,6 +87,7 @@ impl Workload {
         Self::Body1m,
         Self::Upload1m,
         Self::Latency,
+        Self::Reloads,
         Self::Cached,
         Self::NginxService,
         Self::File1k,
@@ -136,6 +138,7 @@ impl Workload {
             Self::Body1m => "body1m",
             Self::Upload1m => "upload1m",
             Self::Latency => "latency",
+            Self::Reloads => "reloads",
             Self::Cached => "cached",
             Self::NginxService => "nginx-service",
             Self::File1k => "file1k",
@@ -153,6 +156,8 @@ impl Workload {
         match (self, self.routing_table()) {
             (Self::Everyday(row), _) => row.applies_to(proxy),
             (Self::TlsMemory, _) => DOWNLOAD.applies_to(proxy),
+            // The other proxies would need a restart to reload.
+            (Self::Reloads, _) => proxy.reads_traefik_files(),
             (Self::Memory, _) | (_, RoutingTable::One | RoutingTable::OneWatched) => true,
             (_, RoutingTable::Files) => proxy.serves_files(),
             (_, RoutingTable::NginxService) => proxy.is_ferrovia() || proxy == ProxyKind::Nginx,
@@ -204,7 +209,11 @@ impl Workload {
     /// Returns `true` if a proxy can be stopped and resumed under this load. Requests at a fixed
     /// rate would pile up, and QUIC would take a pause for packet loss.
     pub(super) fn can_alternate(self) -> bool {
-        !matches!(self, Self::Watched | Self::Latency) && self.http3().is_none()
+        !self.has_fixed_rate() && self.http3().is_none()
+    }
+
+    fn has_fixed_rate(self) -> bool {
+        matches!(self, Self::Watched | Self::Latency | Self::Reloads)
     }
 
     /// Returns `true` if clients send large bodies.
@@ -222,7 +231,7 @@ impl Workload {
 
     /// Returns `true` if h2load generates the load: for HTTP/2, a fixed rate or the everyday rows.
     pub(super) fn needs_h2load(self) -> bool {
-        self.is_http2() || matches!(self, Self::Watched | Self::Latency | Self::Everyday(_))
+        self.is_http2() || self.has_fixed_rate() || matches!(self, Self::Everyday(_))
     }
 
     /// The routing table that the row needs.
@@ -249,7 +258,8 @@ impl Workload {
             | Self::Grpc
             | Self::Body1m
             | Self::Upload1m
-            | Self::Latency => RoutingTable::One,
+            | Self::Latency
+            | Self::Reloads => RoutingTable::One,
         }
     }
 
@@ -282,6 +292,7 @@ impl Workload {
             | Self::NginxService
             | Self::Upload1m
             | Self::Latency
+            | Self::Reloads
             | Self::Http3
             | Self::Http3Streams
             | Self::Http3Handshake

@@ -49,7 +49,7 @@ impl EverydayRow {
             ProxyKind::Ferrovia | ProxyKind::Baseline | ProxyKind::Nginx => true,
             // Its gzip is a weaker one, and it has no built-in forward authentication.
             ProxyKind::Haproxy => !is_compressed && !is_authenticated,
-            ProxyKind::Traefik => is_compressed || is_authenticated,
+            ProxyKind::Traefik => true,
             ProxyKind::Caddy => is_compressed,
             ProxyKind::Envoy => false,
         }
