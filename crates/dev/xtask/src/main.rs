@@ -46,7 +46,8 @@ usage: cargo xtask <command>; each has a --help
   reference     generate docs/reference.md and its subpages from the configuration types
   bench         benchmark against other proxies; also `bench instructions`, `middlewares`, `waf`,
                 `reload`, `outage`, `network`, `workers`, `data-nodes`, `storm`
-  soak          check that reloads and shutdowns under load lose no requests
+  soak          check that reloads and shutdowns under load lose no requests; `soak pair` runs
+                the whole product for 90 minutes
   rest          measure the resource usage of an idle proxy
   mutations     compare with Traefik on files with empty and mistyped values
   ingresses     compare Ingress access control with the real nginx
@@ -63,7 +64,7 @@ usage: cargo xtask <command>; each has a --help
 /// A command's name, `--help` text and entry point.
 type Command = (&'static str, &'static str, fn(Options) -> Result<()>);
 
-const COMMANDS: [Command; 29] = [
+const COMMANDS: [Command; 30] = [
     ("record", record_replay::USAGE, record_replay::record),
     ("replay", record_replay::USAGE, record_replay::replay),
     ("differences", "usage: cargo xtask differences\n", list_traefik_differences::run),
@@ -80,6 +81,7 @@ const COMMANDS: [Command; 29] = [
     ("bench waf", bench::waf::USAGE, bench::waf::run),
     ("bench h3", bench::USAGE, bench::run_http3),
     ("bench", bench::USAGE, bench::run),
+    ("soak pair", soak::pair::USAGE, soak::pair::run),
     ("soak", soak::USAGE, soak::run),
     ("rest", idle_usage::USAGE, idle_usage::run),
     ("ingresses", ingress_nginx_diff::USAGE, ingress_nginx_diff::run),

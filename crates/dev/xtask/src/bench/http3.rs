@@ -118,7 +118,8 @@ impl Load {
         workload: Http3Workload,
         request: &BenchRequest,
     ) -> Result<Self> {
-        let socket = UdpSocket::bind("127.0.0.1:0")?;
+        let socket =
+            UdpSocket::bind(if server.ip().is_loopback() { "127.0.0.1:0" } else { "0.0.0.0:0" })?;
         SockRef::from(&socket).set_recv_buffer_size(4 << 20)?;
         socket.set_read_timeout(Some(Duration::from_millis(1)))?;
         let mut tls = rustls::ClientConfig::clone(tls);

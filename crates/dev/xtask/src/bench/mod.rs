@@ -31,7 +31,7 @@ mod results;
 mod sanity_check;
 pub(crate) mod storm;
 pub(crate) mod tcp;
-mod upstream;
+pub(crate) mod upstream;
 pub(crate) mod waf;
 pub(crate) mod workers;
 mod workload;

@@ -72,7 +72,7 @@ fn fetch_connection_count(status: SocketAddr) -> Result<u64> {
 
 /// Starts a gRPC server (h2c) that responds to every unary call with one small message and
 /// trailers.
-pub(super) fn start_grpc_server() -> Result<MockUpstream> {
+pub(crate) fn start_grpc_server() -> Result<MockUpstream> {
     let reply = MockReply {
         headers: vec!["content-type: application/grpc".to_owned()],
         // A message of 14 bytes, not compressed.

@@ -9,6 +9,7 @@ mod config_changes;
 mod drain;
 mod fixture;
 mod options;
+pub(crate) mod pair;
 mod signals;
 
 use std::fmt::Display;
@@ -44,10 +45,14 @@ pub(crate) fn run(args: crate::cli_args::Options) -> Result<()> {
         println!("  {verdict} after {:.1} s", started.elapsed().as_secs_f32());
         problems.extend(found.into_iter().map(|problem| format!("{}: {problem}", part.name())));
     }
+    fail_on(&problems)
+}
+
+fn fail_on(problems: &[String]) -> Result<()> {
     if problems.is_empty() {
         return Ok(());
     }
-    for problem in &problems {
+    for problem in problems {
         println!("problem: {problem}");
     }
     bail!("the soak found {} problems", problems.len())
