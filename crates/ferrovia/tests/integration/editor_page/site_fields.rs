@@ -81,6 +81,8 @@ fn unambiguous_values_are_written_as_older_nodes_read_them() {
     let Some(mut desk) = start(SHOP) else { return };
     desk.reopen_site("r");
     desk.click_on("[name=from]");
+    desk.set_value("from-sourceRange", "10.0.0.1-10.0.09");
+    desk.browser.wait_for_text("“10.0.09” is not an IP address");
     desk.fill(
         "Allowed IP ranges",
         "127.0.0.1 - 127.0.0.4; 10.1.*.*, 10.2.0.0/255.255.255.0 ::e-::11",

@@ -72,7 +72,7 @@ function row(entry, person, changed) {
         h("span", { class: "muted" }, from ? ` from ${from}` : "", ", "),
         h("time", { datetime: time, class: "muted" }, moment(new Date(time))),
       ),
-      h("p", {}, undoes ? `Reverted change ${undoes}: ` : "", sentence(entry.headline || summary)),
+      h("p", {}, sentence((undoes ? `Reverted change ${undoes}, and thus ` : "") + (entry.headline || summary))),
       loss,
       trouble,
       h(

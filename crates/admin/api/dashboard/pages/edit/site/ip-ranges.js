@@ -17,10 +17,14 @@ export const parseRanges = (text) =>
   splitList(text.replace(/\s*[-–]\s*/g, "-")).flatMap((entry) => {
     const ranges = convert(entry);
     if (ranges) return ranges;
-    if (/^[\d.]+-[\d.]+$/.test(entry))
-      throw new InputError(
-        `“${entry}” is not a range. Put the lower address first, and write a large network like 10.0.0.0/8.`,
-      );
+    const [, first, last] = /^([\d.]+)-([\d.]+)$/.exec(entry) ?? [];
+    if (first) {
+      const invalid = [first, last].find((end) => !parseIp(complete(first, end)));
+      const advice = invalid
+        ? `“${invalid}” is not an IP address, such as 192.0.2.7`
+        : "Put the lower address first, and write a large network like 10.0.0.0/8";
+      throw new InputError(`“${entry}” is not a range. ${advice}.`);
+    }
     const isName = /^[\w-]+(\.[\w-]+)*\.[a-z]{2,}$|^localhost$/i.test(entry);
     throw new InputError(
       isName
