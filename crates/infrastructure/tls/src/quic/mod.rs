@@ -5,6 +5,7 @@
 
 mod session;
 mod tokens;
+mod unpadding_key;
 
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};

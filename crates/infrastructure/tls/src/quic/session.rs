@@ -12,6 +12,7 @@ use quinn_proto::{ConnectionId, Side, TransportError, TransportErrorCode};
 use rustls::AlertDescription;
 use rustls::quic::{DirectionalKeys, KeyChange, Secrets, ServerConnection, Version};
 
+use super::unpadding_key::UnpaddingKey;
 use super::{QuicAcceptor, VERSION};
 use crate::session::build_session_info;
 use crate::{HandshakeRejection, ServerConfigSelection};
@@ -172,14 +173,14 @@ impl crypto::Session for Session {
         let DirectionalKeys { header, packet } = keys.remote;
         Some(Keys {
             header: KeyPair { local: Box::new(own_header), remote: Box::new(header) },
-            packet: KeyPair { local: Box::new(own_packet), remote: Box::new(packet) },
+            packet: KeyPair { local: Box::new(own_packet), remote: Box::new(UnpaddingKey(packet)) },
         })
     }
 
     fn next_1rtt_keys(&mut self) -> Option<KeyPair<Box<dyn PacketKey>>> {
         let State::Begun { next_secrets: Some(next), .. } = &mut self.state else { return None };
         let keys = next.next_packet_keys();
-        Some(KeyPair { local: Box::new(keys.local), remote: Box::new(keys.remote) })
+        Some(KeyPair { local: Box::new(keys.local), remote: Box::new(UnpaddingKey(keys.remote)) })
     }
 
     /// Only clients receive Retry packets.
