@@ -10,6 +10,7 @@ use crate::token_chars::is_reg_name_byte;
 ///
 /// Userinfo, zone identifiers, IPvFuture literals and ports above 65535 are rejected, because each
 /// lets two parsers see different hosts. The grammar allows an empty port (`host:`).
+#[inline]
 #[must_use]
 pub fn is_valid_authority(bytes: &[u8]) -> bool {
     validate_and_get_port(bytes).is_some()

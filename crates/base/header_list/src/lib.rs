@@ -52,12 +52,14 @@ impl HeaderList {
     }
 
     /// Creates an empty list with capacity for `capacity` headers.
+    #[inline]
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         Self { fields: Vec::with_capacity(capacity), encoded: None, filter: 0 }
     }
 
     /// Returns the number of headers, including repeated ones.
+    #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
         self.fields.len() + self.encoded_fields().len()
@@ -75,6 +77,7 @@ impl HeaderList {
     }
 
     /// Removes all headers and keeps the allocation.
+    #[inline]
     pub fn clear(&mut self) {
         self.fields.clear();
         self.encoded = None;

@@ -92,6 +92,7 @@ pub enum BodyError {
 
 impl Body {
     /// Returns the length to announce to the next hop, or `None` if it is unknown.
+    #[inline]
     pub fn length(&self) -> Option<u64> {
         match self {
             Self::Empty => Some(0),
@@ -149,6 +150,7 @@ impl Body {
     }
 
     /// Clones a buffered body. Any other yields an empty one.
+    #[inline]
     #[must_use]
     pub fn clone_buffered(&self) -> Self {
         self.try_clone().unwrap_or_default()
@@ -160,6 +162,7 @@ impl Body {
     }
 
     /// Polls for the next frame, or `None` at the end.
+    #[inline]
     pub fn poll_frame(
         &mut self,
         context: &mut Context<'_>,

@@ -141,6 +141,7 @@ impl ClientConnectionInfo {
     }
 
     /// Returns the address that the request came from, ignoring any client address in headers.
+    #[inline]
     pub fn direct_peer_ip(&self) -> IpAddr {
         self.proxy_ip.unwrap_or_else(|| self.peer.ip().to_canonical())
     }

@@ -228,6 +228,7 @@ impl Request {
     }
 
     /// The escaped path.
+    #[inline]
     pub fn path(&self) -> &str {
         self.target.path()
     }
@@ -390,6 +391,7 @@ impl Authority {
     }
 
     /// The canonical name: lower case, no port, no brackets.
+    #[inline]
     pub fn name(&self) -> &str {
         std::str::from_utf8(self.name_bytes()).unwrap_or_default()
     }
@@ -405,6 +407,7 @@ impl Authority {
     }
 
     /// The port the client wrote, if any.
+    #[inline]
     pub fn port(&self) -> Option<&str> {
         let (start, end) = self.port_span;
         if start == end {

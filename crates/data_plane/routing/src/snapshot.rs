@@ -43,6 +43,7 @@ impl RoutingSnapshot {
     }
 
     /// Returns the router that matches a request.
+    #[inline]
     pub fn find_route(
         &self,
         request: &Request,

@@ -51,6 +51,7 @@ pub struct DeniedEncodedPathCharacters(pub Box<[u8]>);
 
 impl DeniedEncodedPathCharacters {
     /// Returns `true` if an escaped path contains one of the characters.
+    #[inline]
     pub fn denies_path(&self, path: &str) -> bool {
         !self.0.is_empty() && percent::contains_escaped(path.as_bytes(), &self.0)
     }

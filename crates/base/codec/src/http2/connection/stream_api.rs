@@ -20,6 +20,7 @@ const TYPICAL_HEADERS_FRAME_BYTES: usize = 256;
 
 impl Http2ServerConnection {
     /// Resolves when the stream ends prematurely: the client reset it, or the connection closed.
+    #[inline]
     pub fn poll_reset(&mut self, stream: u32, context: &Context<'_>) -> Poll<StreamError> {
         match self.active_stream(stream) {
             Err(error) => Poll::Ready(error),
@@ -31,6 +32,7 @@ impl Http2ServerConnection {
     }
 
     /// Sets the expected length of the request body. The stream is reset on a mismatch.
+    #[inline]
     pub fn set_content_length(&mut self, stream: u32, length: u64) {
         if let Some(stream) = self.stream_mut(stream) {
             stream.remaining_length = Some(length);
@@ -66,6 +68,7 @@ impl Http2ServerConnection {
 
     /// Returns `true` if the whole request, including trailers, was consumed, or if the stream no
     /// longer exists.
+    #[inline]
     #[must_use]
     pub fn is_request_consumed(&self, stream: u32) -> bool {
         self.stream_index(stream).is_none_or(|index| {
@@ -75,6 +78,7 @@ impl Http2ServerConnection {
     }
 
     /// Returns `true` while a stream holds request data, or the client can send more.
+    #[inline]
     #[must_use]
     pub fn needs_receive_window(&self, stream: u32) -> bool {
         self.stream_index(stream).is_some_and(|index| {
@@ -110,6 +114,7 @@ impl Http2ServerConnection {
     ///
     /// # Errors
     /// The stream has already ended.
+    #[inline]
     pub fn send_head(
         &mut self,
         stream: u32,
@@ -146,6 +151,7 @@ impl Http2ServerConnection {
     ///
     /// # Errors
     /// The stream has already ended.
+    #[inline]
     pub fn poll_capacity(
         &mut self,
         stream: u32,
