@@ -242,6 +242,8 @@ const SHAREABLE_MIDDLEWARES: [&str; 22] = [
 /// Sections and their options. `*` matches any key of a string map.
 type Table = &'static [(&'static str, &'static str)];
 
+/// `respondingTimeouts` is not listed, because a long `readTimeout` lets slow clients hold
+/// connections of the whole entry point.
 const ROUTER_OPTIONS: Table = &[
     ("", "description entryPoints middlewares service rule ruleSyntax priority parentRefs"),
     ("tls", "options certResolver domains.main domains.sans"),

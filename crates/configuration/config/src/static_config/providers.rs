@@ -180,7 +180,7 @@ section! {
         pub endpoint: Option<ConsulCatalogEndpoint>,
         /// Tag prefix. Default: `traefik`.
         pub prefix: String = "traefik",
-        /// Polling interval. Default: 15s.
+        /// No effect, because Ferrovia always watches for changes. Default: 15s.
         pub refresh_interval: Duration = Duration::from_secs(15),
         /// Requires consistent reads. Default: false.
         pub require_consistent: bool,
@@ -202,7 +202,7 @@ section! {
         pub namespaces: Vec<String>,
         /// Health states that may receive traffic. Default: passing, warning.
         pub strict_checks: Vec<String> = ["passing", "warning"].map(str::to_owned),
-        /// Watches for changes instead of polling. Default: false.
+        /// No effect, because Ferrovia always watches for changes. Default: false.
         pub watch: bool,
     }
 }
@@ -252,13 +252,13 @@ section! {
         pub stale: bool,
         /// Exposes services without the `traefik.enable` tag. Default: true.
         pub exposed_by_default: bool = true,
-        /// Polling interval. Default: 15s.
+        /// No effect, because Ferrovia always watches for changes. Default: 15s.
         pub refresh_interval: Duration = Duration::from_secs(15),
         /// Keeps services without allocations. Default: false.
         pub allow_empty_services: bool,
         /// Namespaces to watch. Example: `[shop, blog]`.
         pub namespaces: Vec<String>,
-        /// Watches for events instead of polling. Default: false.
+        /// No effect, because Ferrovia always watches for changes. Default: false.
         pub watch: bool,
         /// Minimum interval between updates when watching. Default: 0. Example: `10s`.
         pub throttle_duration: Duration,
