@@ -84,6 +84,7 @@ fn median_to_the_head_ignores_streams_and_old_requests_and_groups_ids() {
         (timing.median_head, timing.longest.as_secs()),
         (Some(Duration::from_millis(5 + 2)), 60)
     );
+    assert_eq!(timing.longest_head, Some(Duration::from_millis(5 + 30_000)));
     assert_eq!(count_path(&snapshot, path), 12);
 }
 

@@ -20,6 +20,8 @@ pub struct Timing {
     /// The median time to the response head, in the group's last minutes. Unlike the
     /// durations, it does not count a stream or download as slow.
     pub median_head: Option<Duration>,
+    /// The longest of those times. It shows a server that has only just become slow.
+    pub longest_head: Option<Duration>,
 }
 
 impl<'a> Search<'a> {
@@ -56,18 +58,22 @@ impl<'a> Search<'a> {
             timing.total += request.entry.duration;
             timing.longest = timing.longest.max(request.entry.duration);
         }
-        let finish =
-            |(key, (timing, heads))| (key, Timing { median_head: recent_median(heads), ..timing });
+        let finish = |(key, (timing, heads))| {
+            let (median_head, longest_head) = recent_median_and_longest(heads).unzip();
+            (key, Timing { median_head, longest_head, ..timing })
+        };
         groups.into_iter().map(finish).collect()
     }
 }
 
 /// Of two requests, the faster counts, so that one long poll decides nothing.
-fn recent_median(mut heads: Vec<(SystemTime, Duration)>) -> Option<Duration> {
+fn recent_median_and_longest(
+    mut heads: Vec<(SystemTime, Duration)>,
+) -> Option<(Duration, Duration)> {
     let recent_from = heads.iter().map(|(ended, _)| *ended).max()?.checked_sub(RECENT);
     heads.retain(|(ended, _)| Some(*ended) >= recent_from);
     heads.sort_unstable_by_key(|(_, head)| *head);
-    Some(heads.get(heads.len().saturating_sub(1) / 2)?.1)
+    Some((heads.get(heads.len().saturating_sub(1) / 2)?.1, heads.last()?.1))
 }
 
 /// Includes the middlewares.

@@ -3,7 +3,7 @@
 
 import { get, keep, selectedNode } from "../api.js";
 import { h, renew } from "../dom.js";
-import { count, milliseconds, share } from "../format.js";
+import { count, share } from "../format.js";
 import { link, page, section, serverMark } from "../parts.js";
 import { durationText, serverName } from "./requests/table.js";
 import { quiet } from "./router.js";
@@ -15,8 +15,8 @@ import { figuresTable, loadServices } from "./site-services.js";
  */
 
 const SERVERS_MAX = 20;
-const TITLES = ["Requests", "First byte", "Longest transfer"];
-const NOTE = { note: "Slowest first, by the median time to the first byte" };
+const TITLES = ["Requests", "Median", "Slowest"];
+const NOTE = { note: "Time to the first byte in the last five minutes, by its median" };
 
 /**
  * @param {string} site
@@ -97,7 +97,6 @@ function row(name, timing) {
   if (!timing) return [name, "–", "–", "–"];
   const errors = h("div", { class: "bad" }, `${share(timing.errors, timing.count)} 5xx`);
   const requests = [count(timing.count), timing.errors > 0 && errors];
-  // The longest request is often a stream or a download, so it is not marked as slow.
-  const longest = h("span", { class: "muted" }, milliseconds(timing.longest));
-  return [name, requests, durationText(timing.medianHead ?? null), longest];
+  const times = [timing.medianHead, timing.longestHead].map((time) => durationText(time ?? null));
+  return [name, requests, ...times];
 }

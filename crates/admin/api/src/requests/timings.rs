@@ -19,6 +19,8 @@ pub(super) struct TimingView<K> {
     /// The median time to the response head, over the item's last five minutes. That of a path
     /// includes the middlewares. For several nodes, the mean of their medians by `count`.
     median_head: Option<f64>,
+    /// The longest of those times.
+    longest_head: Option<f64>,
 }
 
 impl<K: Ord> TimingView<K> {
@@ -31,6 +33,7 @@ impl<K: Ord> TimingView<K> {
             total: millis(timing.total),
             longest: millis(timing.longest),
             median_head: timing.median_head.map(millis),
+            longest_head: timing.longest_head.map(millis),
         }
     }
 
@@ -44,6 +47,8 @@ impl<K: Ord> TimingView<K> {
                     (Some(one), Some(other)) => Some(one + (other - one) * share),
                     (one, other) => one.or(other),
                 };
+                sum.longest_head =
+                    sum.longest_head.into_iter().chain(item.longest_head).reduce(f64::max);
                 sum.count = sum.count.saturating_add(item.count);
                 sum.errors = sum.errors.saturating_add(item.errors);
                 sum.total += item.total;

@@ -21,7 +21,7 @@
  * }} TopItem Its fields other than `count` are also filters.
  * @typedef {{ counted: number, since: ?string, items: TopItem[] }} TopList
  * @typedef {{ count: number, errors: number, total: number, longest: number,
- *   medianHead?: ?number }} Timing
+ *   medianHead?: ?number, longestHead?: ?number }} Timing
  * @typedef {{
  *   started: string, dropped: number, matched: number, requests: LoggedRequest[],
  *   topPaths: ?TopList, topClients: ?TopList, topErrors: TopList, inFlight?: InFlightRequest[],
