@@ -30,7 +30,7 @@ export function siteStaging(site, hasEditor, signal) {
     node.hidden = !since;
     if (!staging || !since) return;
     const id = `${router}@file`;
-    renew(buttons, id, () => hasEditor && actions(id));
+    renew(buttons, id, () => hasEditor && stagingActions(id));
     const names = [service, staging.service].map((one) => qualify(one, id));
     const sides = await Promise.all(names.map((one) => measure(one, found, since, signal)));
     const start = moment(new Date(sides[0].start));
@@ -118,7 +118,7 @@ function comparison(sides) {
 }
 
 /** @param {string} router */
-const actions = (router) => [
+export const stagingActions = (router) => [
   h("a", { class: "button", href: page(["editor", "sites", router, "promote"]) }, "Promote…"),
   h("a", { class: "button", href: page(["editor", "sites", router, "go-back"]) }, "Go back…"),
 ];

@@ -123,6 +123,7 @@ fn listed_address_gets_production_while_staging_is_down_and_promote_moves_all() 
     desk.browser.wait_for_text("Preview: promoted staging of shop.localhost.");
 
     desk.reopen_site("r");
+    desk.browser.wait_for("document.querySelector('.fold [href$=\"r%40file/promote\"]')");
     desk.fill("Staging upstream", &new.address().to_string());
     desk.save_site();
     eventually("staging", || desk.visit("/", "").0 == "new");

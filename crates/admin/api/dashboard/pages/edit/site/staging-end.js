@@ -45,7 +45,7 @@ export async function stagingEndForm(context, promotes) {
       const box = h("input", { type: "checkbox", name: "confirm-failing", change });
       const title = h("b", {}, "Staging is failing");
       const confirmation = h("label", { class: "check" }, box, "Send all users to it anyway");
-      const again = h("button", { type: "button", click: () => location.reload() }, "Check again");
+      const again = h("button", { type: "button", class: "button", click: () => location.reload() }, "Check again");
       const parts = [title, h("p", {}, prose(problem)), confirmation, again];
       put(warning, h("div", { class: "notice", role: "alert" }, parts));
       change();

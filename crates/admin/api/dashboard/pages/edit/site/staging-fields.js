@@ -2,6 +2,7 @@
 // Renders the staging section of the site form.
 
 import { h } from "../../../dom.js";
+import { stagingActions } from "../../site-staging.js";
 import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
@@ -32,6 +33,7 @@ export function stagingSection({ site, catalog }) {
   /** @type {(condition: string, ...parts: Parameters<typeof field>) => HTMLElement} */
   const fieldIf = (condition, ...parts) => h("div", { "data-if": condition }, field(...parts));
   const settings = [
+    site?.staging && h("div", { class: "tools" }, stagingActions(fullName(site.root.name))),
     field("Staging upstream", upstream, "Hosts with ports, or an existing service"),
     field("Send to staging", select("staging-for", AUDIENCES, router ? "addresses" : "share")),
     fieldIf(
