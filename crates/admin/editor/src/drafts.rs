@@ -62,8 +62,7 @@ impl FileDrafts {
                 }
                 (None, None) => new_file.to_owned(),
             };
-            let draft = self.open(&file, config_dir, fold)?;
-            draft.apply_change(change, budget)?;
+            self.open(&file, config_dir, fold)?.apply_change(change, budget)?;
         }
         self.0.values_mut().try_for_each(Draft::finish)
     }
