@@ -49,7 +49,7 @@ package --purge ferrovia
 find "$root" -path "$root/var/lib/dpkg" -prune -o -name '*ferrovia*' -print
 "#;
 
-/// The same with what the last release has left; `scripts/last-release` keeps that in `$2`.
+/// The same with what a release has left; `scripts/last-release` keeps that in `$2`.
 const UPDATE: &str = r#"
 hostname edge
 cp -r "$2/package" last
@@ -61,12 +61,13 @@ cp -r "$2"/etc/* "$root/etc/ferrovia"
 cp -r "$2"/data/. "$root/var/lib/ferrovia"
 chmod -R go= "$root/var/lib/ferrovia"
 mkdir -p "$root/var/log/ferrovia"
+owner=$(stat -c %u "$root/etc/ferrovia/dynamic")
 package --install "$1" < /dev/null && echo "updated"
 # Nobody is there to answer, and not every machine has a setting that does.
 grep -q 'Modified (by you' dpkg.log || echo "asked nothing"
 dpkg-query --admindir="$root/var/lib/dpkg" --show --showformat '${db:Status-Abbrev}\n' ferrovia
 cmp "$2/etc/ferrovia.yml" "$root/etc/ferrovia/ferrovia.yml" && echo "as edited"
-echo "owner $(stat -c %u "$root/etc/ferrovia/dynamic")"
+[ "$(stat -c %u "$root/etc/ferrovia/dynamic")" = "$owner" ] && echo "same owner"
 chmod 777 "$root/var/log/ferrovia"
 start
 echo
@@ -104,8 +105,8 @@ fn read(directory: &TempDir, name: &str) -> String {
     std::fs::read_to_string(directory.join(name)).unwrap_or_default()
 }
 
-/// Builds the package, and expects what a script says with it.
-fn check(script: &str, expected: &str) {
+/// Builds the package, and expects what a script says with it. `arguments` start at `$2`.
+fn check(script: &str, arguments: &[PathBuf], expected: &str) {
     if testkit::require_program("dpkg-deb").is_none()
         || !testkit::require_namespaces(&OPTIONS, "true")
     {
@@ -113,15 +114,14 @@ fn check(script: &str, expected: &str) {
     }
     let directory = TempDir::new("package");
     let package = package(&directory);
-    let last = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/last_release");
     let mut command = Command::new("unshare");
     command.args(OPTIONS).args(["bash", "-ec", &format!("{BEGIN}{script}"), "bash"]);
-    let output = command.arg(package).arg(last).current_dir(&directory.0).output();
+    let output = command.arg(package).args(arguments).current_dir(&directory.0).output();
     let output = output.expect("a shell");
     assert_eq!(
         String::from_utf8_lossy(&output.stdout),
         expected,
-        "{}{}{}",
+        "{arguments:?}: {}{}{}",
         String::from_utf8_lossy(&output.stderr),
         read(&directory, "dpkg.log"),
         read(&directory, "ferrovia.log")
@@ -130,17 +130,23 @@ fn check(script: &str, expected: &str) {
 
 #[test]
 fn debian_package_installs_starts_and_uninstalls() {
-    check(INSTALL, "OK404 page not found\nno mistakes\nlicensed\nended\n");
+    check(INSTALL, &[], "OK404 page not found\nno mistakes\nlicensed\nended\n");
 }
 
 #[test]
-fn package_upgrade_from_the_last_release_keeps_state_and_edited_config() {
-    // It was drained before, and has a certificate from an authority that cannot be asked now.
-    check(
-        UPDATE,
-        "updated\nasked nothing\nii \nas edited\nowner 0\nService Unavailable\n401\n502\nissuer: CN=Pebble\n\
-         is back in service\nended\n",
-    );
+fn package_upgrade_from_each_release_keeps_state_and_edited_config() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/last_release");
+    let releases: Vec<_> = std::fs::read_dir(releases).expect("a directory").collect();
+    assert!(releases.len() >= 2, "{releases:?}");
+    for release in releases {
+        // It was drained before, and has a certificate from an authority that cannot be asked now.
+        check(
+            UPDATE,
+            &[release.expect("a release").path()],
+            "updated\nasked nothing\nii \nas edited\nsame owner\nService Unavailable\n401\n502\n\
+             issuer: CN=Pebble\nis back in service\nended\n",
+        );
+    }
 }
 
 /// Makes a release in a repository of its own, with commits before and after it. Prints the versions.
