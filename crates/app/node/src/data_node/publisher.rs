@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use cluster::{
-    Cluster, ConfigObject, LoadedFiles, ProviderOutput, SnapshotPublisher, SourceKind,
+    Cluster, ConfigObject, LoadedFiles, ProviderOutput, Revision, SnapshotPublisher, SourceKind,
     split_object_key,
 };
 use control::{ControlPlaneState, FragmentExporter, WireFormatVersion, fragment_keys, modified_at};
 use exchange::AcmeHttpChallenges;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
@@ -44,9 +44,9 @@ pub async fn run_publisher(
         let inputs = Inputs::new(&current, &challenges, local_roots());
         if is_complete && !last.as_ref().is_some_and(|it| it.is_current(&inputs)) {
             let lacks_files = lacks_own_files(&current);
-            let current = Arc::clone(&current);
+            let (current, head) = (Arc::clone(&current), cluster.head_revision());
             last = spawn_blocking(move || {
-                last.unwrap_or_default().repeat(&current, inputs, lacks_files)
+                last.unwrap_or_default().repeat(&current, &head, inputs, lacks_files)
             })
             .await
             .ok();
@@ -154,7 +154,13 @@ impl Read {
     }
 
     /// Blocks on file reads.
-    fn repeat(mut self, state: &ControlPlaneState, inputs: Inputs, lacks_files: bool) -> Self {
+    fn repeat(
+        mut self,
+        state: &ControlPlaneState,
+        head: &Revision,
+        inputs: Inputs,
+        lacks_files: bool,
+    ) -> Self {
         self.exporter.update(state);
         let mut settings = json!({
             "format": WireFormatVersion::CURRENT,
@@ -181,7 +187,7 @@ impl Read {
         output.failing_providers = &inputs.failing_providers | &output.borrowed_providers;
         output.unseen_hosts.clone_from(&inputs.unseen_hosts);
         output.outdated_keys.clone_from(&inputs.outdated_keys);
-        output.unread_keys = self.find_unread_keys(state);
+        output.unread_keys = self.find_unread_keys(state, head);
         output.local_roots.clone_from(&inputs.local_roots);
         output.read_at = util::unix_seconds(SystemTime::now()).cast_signed();
         output.files = self.load_files(state, &inputs, lacks_files);
@@ -189,7 +195,7 @@ impl Read {
     }
 
     /// Returns [`ProviderOutput::unread_keys`]. A file that vanishes later is a revocation.
-    fn find_unread_keys(&mut self, state: &ControlPlaneState) -> BTreeSet<String> {
+    fn find_unread_keys(&mut self, state: &ControlPlaneState, head: &Revision) -> BTreeSet<String> {
         let mut missing = Vec::from_iter(self.exporter.missing_files.iter().cloned());
         let files = self.exporter.file_times.iter().filter(|(_, modified)| modified.is_some());
         let mut files = BTreeSet::from_iter(files.map(|(it, _)| it.to_string_lossy().into_owned()));
@@ -197,14 +203,8 @@ impl Read {
         self.read_files.extend(files);
         missing.retain(|(file, _)| !self.read_files.contains(file));
 
-        // All lists are one object. A node that has revoked one of them must not abstain for it.
-        let usable_lists = state.address_lists.usable_files();
-        if self.read_lists.is_subset(&usable_lists) {
-            let lists = state.address_lists.missing_files().into_iter();
-            let unread = lists.filter(|file| !usable_lists.contains(file));
-            missing.extend(unread.map(|file| (file, objects::envelope_key(ADDRESS_LISTS))));
-        }
-        self.read_lists.extend(usable_lists);
+        let lists = self.find_unread_lists(state, head).into_iter();
+        missing.extend(lists.map(|file| (file, objects::envelope_key(ADDRESS_LISTS))));
 
         let is_first_read = self.inputs.generation == 0;
         for file in BTreeSet::from_iter(missing.iter().filter(|_| is_first_read).map(|it| &it.0)) {
@@ -215,6 +215,22 @@ impl Read {
             );
         }
         missing.into_iter().flat_map(|(file, key)| [objects::file_key(&file), key]).collect()
+    }
+
+    /// Returns the files of address lists for which this node abstains. All lists are one object, so
+    /// a node with any other difference from the head does not abstain: that could be a revocation.
+    fn find_unread_lists(&mut self, state: &ControlPlaneState, head: &Revision) -> Vec<String> {
+        let lists = &state.address_lists;
+        self.read_lists.extend(lists.usable_files());
+        let mut unread = lists.missing_files();
+        unread.retain(|file| !self.read_lists.contains(file));
+        if unread.is_empty() {
+            return unread;
+        }
+        let committed = head.object(&objects::envelope_key(ADDRESS_LISTS));
+        let committed = committed.and_then(|it| serde_json::from_slice::<Value>(it.content()).ok());
+        let differs = |it: Value| !lists.differs_only_in(&it[ADDRESS_LISTS], &unread);
+        if committed.is_some_and(differs) { Vec::new() } else { unread }
     }
 
     fn load_files(

@@ -176,7 +176,7 @@ impl Revision {
         self.buckets[bucket_index(key)].entries.get(key)
     }
 
-    pub(super) fn object(&self, key: &str) -> Option<&ConfigObject> {
+    pub fn object(&self, key: &str) -> Option<&ConfigObject> {
         self.get(key)?.object.as_ref()
     }
 

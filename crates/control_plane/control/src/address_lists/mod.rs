@@ -120,6 +120,18 @@ impl AddressListRefresher {
         lists
     }
 
+    /// Returns `true` if `other`, the export of another node, differs at most in these files.
+    pub fn differs_only_in(&self, other: &Value, files: &[String]) -> bool {
+        let is_excepted =
+            |it: &Source| matches!(it, Source::FileCopy { path, .. } if files.contains(path));
+        let remainder = |export: &Value| {
+            let mut lists = Definitions::deserialize(export).ok()?;
+            lists.values_mut().for_each(|sources| sources.retain(|it| !is_excepted(it)));
+            Some(lists)
+        };
+        remainder(other).is_some_and(|other| remainder(&json!(self.export())) == Some(other))
+    }
+
     /// Returns the files of lists that cannot be opened.
     pub fn missing_files(&self) -> Vec<String> {
         let sources: Vec<_> = self

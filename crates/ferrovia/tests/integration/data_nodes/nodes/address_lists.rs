@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use serde_json::json;
+use testkit::wait::eventually;
 
 use super::{Node, OPEN, sites};
 
@@ -97,4 +98,40 @@ fn failing_aaaa_query_gives_an_allowlist_its_a_records_but_loads_no_denylist() {
         node.wait_for_status("allow", allowlist);
         node.wait_for_status("deny", denylist);
     }
+}
+
+#[test]
+fn node_that_starts_without_one_file_still_revokes_in_another_list() {
+    let [mut one, mut two] = ["one", "two"].map(Node::control);
+    let peers = [one.address(), two.address()];
+    let mut data = Node::data(&peers);
+    let names = ["late", "staff"];
+    let guards = names.map(|name| (name, json!({"ipAllowList": {"sourceLists": [name]}})));
+    for node in [&mut one, &mut two] {
+        node.settings["cluster"]["peers"] = json!(peers);
+        for name in names {
+            node.settings["addressLists"][name] = json!({"files": [name]});
+            node.write(name, "127.0.0.1");
+        }
+        node.write("dynamic.yml", sites(&guards).to_string());
+        node.start();
+    }
+    data.start();
+    names.into_iter().for_each(|name| data.wait_for_status(name, OPEN));
+
+    one.kill();
+    std::fs::remove_file(one.path("late")).expect("a file");
+    let mut routes = sites(&guards);
+    routes["http"]["routers"]["new"] =
+        json!({"rule": "Host(`new.test`)", "service": "noop@internal"});
+    one.start();
+    eventually("the node abstains", || one.log().contains("abstains"));
+    one.write("dynamic.yml", routes.to_string());
+    two.write("dynamic.yml", routes.to_string());
+    data.wait_for_status("new", OPEN);
+    assert_eq!(data.status("late"), OPEN);
+
+    two.kill();
+    one.write("staff", "127.0.0.2");
+    data.wait_for_status("staff", 403);
 }
