@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
 use routing::compile::RuntimeStatus;
-use routing::{Endpoint, RequestTrend, ServerPool, Service, qualify};
+use routing::{ServerPool, Service, qualify};
 
 use super::inventory::ListedServer;
 
@@ -44,16 +44,9 @@ impl Survivors {
         let is_down = |id| {
             self.results.get(id).is_some_and(|(time, is_up)| !is_up && time.elapsed() < RESULT_TTL)
         };
-        let available = pool.available_endpoints(CoarseInstant::from_instant(Instant::now()));
-        let (going, staying): (Vec<_>, Vec<_>) = available.partition(|it| leaving.contains(&it.id));
-        // Nothing evaluates sites without the API or alerts. A URL that fails everywhere is no cause.
-        let keeps_failing =
-            |it: &&Endpoint| matches!(it.outcomes.trend(), RequestTrend::Failing(FAILURES_MIN..));
-        let is_worse = |it| {
-            keeps_failing(it)
-                && going.iter().any(|it| it.outcomes.trend() == RequestTrend::NotFailing)
-        };
-        staying.iter().any(|it| !is_down(&it.id) && !self.failing.contains(&it.id) && !is_worse(it))
+        pool.available_endpoints(CoarseInstant::from_instant(Instant::now())).any(|it| {
+            !leaving.contains(&it.id) && !is_down(&it.id) && !self.failing.contains(&it.id)
+        })
     }
 
     /// Returns `true` if a service is reached only through parents that switch to a working sibling.
@@ -83,7 +76,5 @@ impl Survivors {
     }
 }
 
-/// Failed requests in a row.
-const FAILURES_MIN: u32 = 6;
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const RESULT_TTL: Duration = Duration::from_secs(10);
