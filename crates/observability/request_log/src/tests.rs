@@ -86,6 +86,14 @@ fn median_to_the_head_ignores_streams_and_old_requests_and_groups_ids() {
     );
     assert_eq!(timing.longest_head, Some(Duration::from_millis(5 + 30_000)));
     assert_eq!(count_path(&snapshot, path), 12);
+
+    let hit = AccessRecord { duration: Duration::from_millis(1), ..record("a", "/cached", 200) };
+    let mut miss = served("/cached", 0, 500, 1);
+    miss.request.host.clone_from(&hit.request.host);
+    let snapshot = logged(&[(miss, 1), (hit, 19)]);
+    let timings = Search::new(&snapshot, &RequestFilter::default(), &|_| true).path_timings();
+    let [(_, cached)] = &timings[..] else { panic!("one group") };
+    assert_eq!(cached.median_head, Some(Duration::from_millis(1)));
 }
 
 #[test]

@@ -28,7 +28,8 @@ impl<'a> Search<'a> {
     /// Groups by hostname and masked path, with [`ID`] for its numbers.
     pub fn path_timings(&self) -> Vec<((Cow<'a, str>, String), Timing)> {
         let mut masked = HashMap::default();
-        self.timings(head_since_arrival, |request| {
+        let head = |entry: &Entry| Some(head_since_arrival(entry));
+        self.timings(head, |request| {
             let path = masked
                 .entry(request.unmasked_path())
                 .or_insert_with(|| group_ids(&request.masked_path()));
@@ -76,10 +77,11 @@ fn recent_median_and_longest(
     Some((heads.get(heads.len().saturating_sub(1) / 2)?.1, heads.last()?.1))
 }
 
-/// Includes the middlewares.
-fn head_since_arrival(entry: &Entry) -> Option<Duration> {
-    let call = entry.upstream.as_ref()?;
-    Some(call.started_at.duration_since(entry.started_at) + call.head())
+/// Includes the middlewares. Without an upstream, as for a cache hit, only the duration is known.
+fn head_since_arrival(entry: &Entry) -> Duration {
+    entry.upstream.as_ref().map_or(entry.duration, |call| {
+        call.started_at.duration_since(entry.started_at) + call.head()
+    })
 }
 
 impl UpstreamCall {

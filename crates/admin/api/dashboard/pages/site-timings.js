@@ -72,7 +72,7 @@ function serverTable(site, servers, timings) {
   /** @param {Server} server */
   const median = (server) => {
     const timing = timingOf(server);
-    return timing ? (timing.medianHead ?? timing.total / timing.count) : -1;
+    return timing ? times(timing)[0] : -1;
   };
   const sorted = servers.toSorted((one, other) => median(other) - median(one));
   const rows = sorted.slice(0, SERVERS_MAX).map((one) => {
@@ -97,6 +97,15 @@ function row(name, timing) {
   if (!timing) return [name, "–", "–", "–"];
   const errors = h("div", { class: "bad" }, `${share(timing.errors, timing.count)} 5xx`);
   const requests = [count(timing.count), timing.errors > 0 && errors];
-  const times = [timing.medianHead, timing.longestHead].map((time) => durationText(time ?? null));
-  return [name, requests, ...times];
+  return [name, requests, ...times(timing).map((time) => durationText(time))];
 }
+
+/**
+ * Returns the typical and the longest time. Older nodes report only the durations.
+ * @param {Timing} timing
+ * @returns {[number, number]}
+ */
+const times = (timing) => [
+  timing.medianHead ?? timing.total / timing.count,
+  timing.longestHead ?? timing.longest,
+];
