@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use balance::CoarseInstant;
-use routing::{Reachability, Service, ServiceKind};
+use routing::{Failover, Reachability, RequestTrend, Service, ServiceKind};
 
 /// Returns the load balancers whose responses reach the clients of a service.
 pub fn reachable_balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
@@ -14,17 +14,24 @@ pub fn reachable_balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
 
 /// The same without the fallbacks that wait for a failure.
 pub(crate) fn used_balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
-    let now = CoarseInstant::from_instant(Instant::now());
     find_balancers(service, |service| match &service.kind {
-        // A fallback for a 404 is in use all the time.
-        ServiceKind::Failover(failover)
-            if !failover.fallback_statuses.contains(http::StatusCode::NOT_FOUND)
-                && failover.service.reachability(now) < Reachability::Unreachable =>
-        {
-            vec![&failover.service]
-        }
+        ServiceKind::Failover(failover) if !uses_fallback(failover) => vec![&failover.service],
         _ => children(service),
     })
+}
+
+fn uses_fallback(failover: &Failover) -> bool {
+    let (primary, statuses) = (&failover.service, &failover.fallback_statuses);
+    let fails_requests = || {
+        let balancers =
+            reachable_balancers(primary).into_iter().filter_map(|it| it.load_balancer());
+        let mut servers = balancers.flat_map(|balancer| &balancer.servers);
+        servers.any(|server| server.endpoint.outcomes.trend() != RequestTrend::NotFailing)
+    };
+    primary.reachability(CoarseInstant::from_instant(Instant::now())) >= Reachability::Unreachable
+        // A 404 is no failure, so its fallback counts as in use all the time.
+        || statuses.contains(http::StatusCode::NOT_FOUND)
+        || !statuses.is_empty() && fails_requests()
 }
 
 fn find_balancers(

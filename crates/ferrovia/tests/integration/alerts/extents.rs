@@ -125,6 +125,29 @@ fn standby_raises_no_warning_until_it_stops_responding() {
 }
 
 #[test]
+fn dead_server_of_a_status_fallback_raises_a_warning_while_the_primary_fails() {
+    let [primary, working, dead, hook] = [(); 4].map(|()| HttpReceiver::start());
+    let node = Node::start(&primary, webhook(&hook), json!({"siteChecks": null}));
+    primary.respond_with(503);
+    dead.respond_with(HttpReceiver::BROKEN);
+    let mut file: Value = site("spare", SHOP, &[&working, &dead]).parse().expect("JSON");
+    file["http"]["routers"]["spare"]["service"] = json!("both");
+    let services = &mut file["http"]["services"];
+    services["spare"]["loadBalancer"]["healthCheck"] = json!({"path": "/", "interval": "100ms"});
+    services["main"] = json!({"loadBalancer": {"servers": [{"url": primary.url()}]}});
+    services["both"] = json!({"failover": {
+        "service": "main", "fallback": "spare", "errors": {"status": ["500-599"]},
+    }});
+    node.directory.replace("dynamic/r.yml", file.to_string());
+    node.wait_for("/api/rawdata", "both@file");
+    let address = dead.url().split('/').nth(2).expect("an address").to_owned();
+    eventually_within("the warning", TIMEOUT, || {
+        get(node.ports[0].address(), "shop.localhost", "/");
+        hook.has_received(&address)
+    });
+}
+
+#[test]
 fn alert_about_a_certificate_hides_no_later_crash() {
     let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
     let node = Node::start(&upstream, webhook(&hook), json!({}));
