@@ -58,9 +58,11 @@ pub(super) fn append(
             None => {
                 let mut file = SpoolFile::create(quota).map_err(SpoolError::Disk)?;
                 // From 83% of the limit on, the descriptors are for other sites' connections.
-                let is_short =
-                    file.file.as_raw_fd() as u64 * 64 >= system::open_file_limit() as u64 * 53;
-                if is_short && has_many_files() {
+                let limit = system::open_file_limit() as u64;
+                let is_short = file.file.as_raw_fd() as u64 * 64 >= limit * 53;
+                let holds_half =
+                    descriptor.as_ref().is_some_and(|it| it.service_descriptors() > limit / 2);
+                if is_short && holds_half && has_many_files() {
                     return Err(SpoolError::NoRoom);
                 }
                 file.charge = charge;

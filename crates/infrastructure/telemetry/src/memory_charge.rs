@@ -83,6 +83,11 @@ impl DescriptorCharge {
         let account = LOOKUP.get().and_then(|lookup| lookup());
         Self(account.inspect(|account| account.service.add(0, 1)))
     }
+
+    /// Returns how many descriptors the charged service holds.
+    pub fn service_descriptors(&self) -> u64 {
+        self.0.as_ref().map_or(0, |account| account.service.descriptors())
+    }
 }
 
 impl Drop for DescriptorCharge {
