@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 /// The state of one dependency. It is frozen once a call that began after a timeout has timed out
 /// too, without a reply in between. So one stall counts once, however many calls it delays.
@@ -9,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8};
 pub struct ProbeGate {
     successive_timeouts: AtomicU8,
     is_probing: AtomicBool,
+    timed_out_at: Mutex<Option<Instant>>,
 }
 
 /// A call in flight. Dropping it says nothing about the dependency.
@@ -20,16 +23,28 @@ pub struct GatedCall<'a> {
 }
 
 const FROZEN_TIMEOUTS: u8 = 2;
+/// Without calls, the dependency may have recovered unnoticed, and a burst must not skip it.
+const FROZEN_TTL: Duration = Duration::from_secs(3);
 
 impl ProbeGate {
     /// Begins a call. Returns `None` for an optional one while another probes a frozen dependency.
     pub fn enter(&self, is_optional: bool) -> Option<GatedCall<'_>> {
         let earlier_timeouts = self.successive_timeouts.load(Relaxed);
-        let is_probe = is_optional && earlier_timeouts >= FROZEN_TIMEOUTS;
+        let is_probe =
+            is_optional && earlier_timeouts >= FROZEN_TIMEOUTS && self.is_known_to_be_frozen();
         if is_probe && self.is_probing.swap(true, Relaxed) {
             return None;
         }
         Some(GatedCall { gate: self, earlier_timeouts, is_probe })
+    }
+
+    fn is_known_to_be_frozen(&self) -> bool {
+        self.is_probing.load(Relaxed)
+            || self.timed_out_at().is_some_and(|time| time.elapsed() < FROZEN_TTL)
+    }
+
+    fn timed_out_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.timed_out_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -42,6 +57,7 @@ impl GatedCall<'_> {
     }
 
     pub fn record_timeout(self) {
+        *self.gate.timed_out_at() = Some(Instant::now());
         let (before, after) = (self.earlier_timeouts, self.earlier_timeouts.saturating_add(1));
         let _ = self.gate.successive_timeouts.compare_exchange(before, after, Relaxed, Relaxed);
     }
@@ -76,6 +92,16 @@ mod tests {
         gate.enter(true).expect("a call").record_reply();
         time_out(&gate);
         assert!(admits_two(&gate, true));
+    }
+
+    #[test]
+    fn old_timeouts_skip_no_call_until_the_next_one() {
+        let gate = ProbeGate::default();
+        (0..2).for_each(|_| time_out(&gate));
+        *gate.timed_out_at() = Instant::now().checked_sub(FROZEN_TTL);
+        assert!(admits_two(&gate, true));
+        time_out(&gate);
+        assert!(!admits_two(&gate, true));
     }
 
     #[test]

@@ -45,6 +45,12 @@ struct DialState {
     last_failure: Option<(Instant, Arc<str>)>,
 }
 
+struct ConnectFailure {
+    error: RedisScriptError,
+    /// Whether this call waited for it. A refusal, or the backoff, delays no one.
+    has_timed_out: bool,
+}
+
 /// An open, multiplexed connection.
 struct NodeConnection(MultiplexedConnection);
 
@@ -86,8 +92,10 @@ impl Node {
         };
         let connection = match self.get_or_connect(worker).await {
             Ok(connection) => connection,
-            Err(error) => {
-                call.record_timeout();
+            Err(ConnectFailure { error, has_timed_out }) => {
+                if has_timed_out {
+                    call.record_timeout();
+                }
                 return Err(error);
             }
         };
@@ -108,7 +116,7 @@ impl Node {
     async fn get_or_connect(
         self: &Arc<Self>,
         worker: usize,
-    ) -> Result<Arc<NodeConnection>, RedisScriptError> {
+    ) -> Result<Arc<NodeConnection>, ConnectFailure> {
         let pooled = self.pool_slot(worker);
         if let Some(connection) = pooled.connection.load_full() {
             return Ok(connection);
@@ -120,7 +128,10 @@ impl Node {
         if let Some((retry_at, reason)) = &dial_state.last_failure
             && Instant::now() < *retry_at
         {
-            return Err(self.unreachable_error(reason));
+            return Err(ConnectFailure {
+                error: self.unreachable_error(reason),
+                has_timed_out: false,
+            });
         }
         match self.dial(worker).await {
             Ok(connection) => {
@@ -137,7 +148,8 @@ impl Node {
                 let reason: Arc<str> = error.to_string().into();
                 dial_state.last_failure =
                     Some((Instant::now() + RECONNECT_BACKOFF, Arc::clone(&reason)));
-                Err(self.unreachable_error(&reason))
+                let has_timed_out = error.kind() == io::ErrorKind::TimedOut;
+                Err(ConnectFailure { error: self.unreachable_error(&reason), has_timed_out })
             }
         }
     }
@@ -180,7 +192,10 @@ impl Node {
             Some(limit) => timeout(limit, handshake).await?,
             None => handshake.await,
         };
-        let (connection, driver) = result.map_err(io::Error::other)?;
+        let (connection, driver) = result.map_err(|error| match error.is_timeout() {
+            true => io::Error::new(io::ErrorKind::TimedOut, error),
+            false => io::Error::other(error),
+        })?;
         let node_connection = Arc::new(NodeConnection(connection));
         let (node, opened) = (Arc::downgrade(self), Arc::downgrade(&node_connection));
         tokio::task::spawn_local(async move {
