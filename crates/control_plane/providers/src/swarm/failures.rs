@@ -84,7 +84,7 @@ impl SwarmTranslator<'_> {
     }
 
     fn remember_served(&mut self, cluster: &Cluster, sources: &[ConfigFragment]) {
-        let routed = sources.iter().filter(|source| has_servers(source));
+        let routed = sources.iter().filter(|source| is_site(source));
         let routed: HashSet<&str> = routed.map(|source| &*source.name).collect();
         let mut running = HashMap::<&str, ServedTasks>::new();
         for task in &cluster.tasks {
@@ -104,10 +104,14 @@ impl SwarmTranslator<'_> {
     }
 }
 
-/// A service without a port, such as a migration, is no site.
-fn has_servers(source: &ConfigFragment) -> bool {
+/// A service without a port, such as a migration, is no site, unless its routers name a service.
+fn is_site(source: &ConfigFragment) -> bool {
     source.content.iter().map(|content| &content.configuration).any(|configuration| {
-        !configuration.http.services.is_empty() || !configuration.tcp.services.is_empty()
+        let (http, tcp) = (&configuration.http, &configuration.tcp);
+        !http.services.is_empty()
+            || !tcp.services.is_empty()
+            || http.routers.values().any(|router| !router.service.is_empty())
+            || tcp.routers.values().any(|router| !router.service.is_empty())
     })
 }
 

@@ -195,7 +195,11 @@ fn ended_task_counts_if_its_service_has_served_and_was_not_complete_since() {
     let settings = Settings::default();
     let mut translator = SwarmTranslator::new(&settings, &InFront).expect("valid settings");
     let mut check = |name: &str, ended: Option<(&str, &str)>, expected| {
-        let services = [service("shop", &[PORT]), service("migration", &[])];
+        let services = [
+            service("shop", &[PORT]),
+            service("migration", &[]),
+            service("front", &["traefik.http.routers.front.service=app@file"]),
+        ];
         let mut running = task(name, 3, &["front"]);
         running["CreatedAt"] = "2".into();
         let mut state = cluster(&services, Option::as_slice(&ended.is_none().then_some(running)));
@@ -214,4 +218,6 @@ fn ended_task_counts_if_its_service_has_served_and_was_not_complete_since() {
     check("shop", Some(("3", "complete")), Some(Withdrawn));
     check("migration", None, None);
     check("migration", Some(("3", "complete")), Some(Unconfirmed));
+    check("front", None, None);
+    check("front", Some(("3", "failed")), Some(Withdrawn));
 }
