@@ -17,7 +17,8 @@ pub(crate) struct DockerClient {
     /// The socket path, if the daemon is local.
     socket_path: Option<String>,
     version: RefCell<Version>,
-    has_podman_header: Cell<bool>,
+    /// The major and minor version in the last response's Podman header.
+    podman_version: Cell<Option<(u32, u32)>>,
 }
 
 /// The API version prefix of paths. Docker plans to reject unversioned paths, and some socket
@@ -81,13 +82,18 @@ impl DockerClient {
             client: OutboundHttpClient::new(url, options),
             socket_path,
             version: RefCell::new(version),
-            has_podman_header: Cell::new(false),
+            podman_version: Cell::new(None),
         })
     }
 
     /// Returns `true` if the last response had the header that Podman adds to every response.
     pub(super) fn has_podman_header(&self) -> bool {
-        self.has_podman_header.get()
+        self.podman_version.get().is_some()
+    }
+
+    /// Returns `true` for Podman up to 4.3, which stops a container without an event.
+    pub(super) fn lacks_stop_events(&self) -> bool {
+        self.podman_version.get().is_some_and(|version| version <= (4, 3))
     }
 
     /// Returns a hint for an error.
@@ -139,7 +145,7 @@ impl DockerClient {
         let prefix = self.version.borrow().prefix.clone();
         let answer = get(format!("{prefix}{path}")).await?;
         let (status, headers) = head(&answer);
-        self.has_podman_header.set(headers.contains_key("libpod-api-version"));
+        self.podman_version.set(podman_version(headers));
         let other = self.version.borrow().fallback_prefix(status, headers);
         let Some(other) = other else {
             self.version.borrow_mut().is_confirmed |= status.is_success();
@@ -147,12 +153,18 @@ impl DockerClient {
         };
         let answer = get(format!("{other}{path}")).await?;
         let (status, headers) = head(&answer);
-        self.has_podman_header.set(headers.contains_key("libpod-api-version"));
+        self.podman_version.set(podman_version(headers));
         if status.is_success() {
             *self.version.borrow_mut() = Version { prefix: other, is_confirmed: true };
         }
         Ok(answer)
     }
+}
+
+fn podman_version(headers: &HeaderMap) -> Option<(u32, u32)> {
+    let version = headers.get("libpod-api-version")?.to_str().unwrap_or_default();
+    let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
+    Some((numbers.next()?, numbers.next().unwrap_or(0)))
 }
 
 impl Version {
@@ -299,6 +311,16 @@ mod tests {
     fn socket_permission_hint_names_user_and_suggests_group_add() {
         let hint = permission_hint(65532, Some(998));
         assert!(hint.contains("user 65532") && hint.contains("group_add: [\"998\"]"), "{hint}");
+    }
+
+    #[test]
+    fn podman_header_gives_its_major_and_minor_version() {
+        let mut headers = HeaderMap::new();
+        assert_eq!(podman_version(&headers), None);
+        for (text, expected) in [("4.3.1", (4, 3)), ("5.10.0-dev", (5, 10))] {
+            headers.insert("libpod-api-version", text.parse().expect("a value"));
+            assert_eq!(podman_version(&headers), Some(expected));
+        }
     }
 
     fn check(endpoint: &str, expected: Result<&str, &str>) {

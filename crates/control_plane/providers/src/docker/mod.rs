@@ -175,7 +175,7 @@ impl<'a> DockerWatcher<'a> {
                 true
             }
             Event::Lifecycle(id, name, event) => {
-                let event = if self.translator.is_podman { event.on_podman() } else { event };
+                let event = if self.daemon.lacks_stop_events() { event.on_podman() } else { event };
                 self.translator.histories.record(&id, &name, event);
                 if event == ContainerEvent::Started {
                     self.inspector.invalidate(&id);
