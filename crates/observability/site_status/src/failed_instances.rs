@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use alerting::{ALL_SERVERS, AlertKey, Dismissals, Extent, OpenAlerts};
 use availability::Demand;
+use config::dynamic::Router;
 use control::ControlPlaneState;
 use provider_api::{FailedInstance, InstanceFailure};
 use routing::compile::RouterInfo;
@@ -75,6 +76,7 @@ impl FailedInstances {
             }
             by_rule
         });
+        let by_hostname = LazyCell::new(|| WholeSites::new(state));
         let served = LazyCell::new(|| hostnames(&Vec::from_iter(routers.iter())).0);
         for update in state.updates.iter() {
             for instance in update.failed_instances.iter().flatten() {
@@ -93,11 +95,15 @@ impl FailedInstances {
                 for (name, router) in &instance.content.configuration.http.routers {
                     let name = format!("{name}@{}", update.provider);
                     // An entry point may add TLS to a router.
+                    let takes_over = |other: &&Router| {
+                        (other.tls.is_some() || router.tls.is_none())
+                            && may_share_entry_point(router, other)
+                    };
+                    // No operator can remove an instance that is gone, so any successor ends it.
                     let is_replaced =
-                        by_rule.get(&router.rule).into_iter().flatten().any(|other| {
-                            (other.tls.is_some() || router.tls.is_none())
-                                && may_share_entry_point(router, other)
-                        });
+                        by_rule.get(&router.rule).into_iter().flatten().any(takes_over)
+                            || instance.gone_since.is_some()
+                                && by_hostname.cover(router, takes_over);
                     if is_replaced || names.contains(&*name) {
                         continue;
                     }
@@ -236,11 +242,36 @@ pub(crate) fn has_warning(open: &OpenAlerts, subjects: &[String]) -> bool {
 }
 
 /// Returns the subjects that a router's alerts may have.
-fn subjects(name: &str, router: &Arc<config::dynamic::Router>) -> Vec<String> {
+fn subjects(name: &str, router: &Arc<Router>) -> Vec<String> {
     let info = RouterInfo { router: Arc::clone(router), ..RouterInfo::default() };
     let mut subjects = hostnames(&[(&name.to_owned(), &info)]).0;
     subjects.push(format!("router:{name}"));
     subjects
+}
+
+/// The routers that serve all requests for a hostname, by that hostname.
+struct WholeSites<'a>(HashMap<String, Vec<&'a Router>>);
+
+impl<'a> WholeSites<'a> {
+    fn new(state: &'a ControlPlaneState) -> Self {
+        let mut all: HashMap<_, Vec<_>> = HashMap::new();
+        for (name, info) in state.runtime.routers.iter() {
+            if !info.router.rule.contains("&&") {
+                for hostname in hostnames(&[(name, info)]).0 {
+                    all.entry(hostname).or_default().push(&*info.router);
+                }
+            }
+        }
+        Self(all)
+    }
+
+    /// Returns `true` if a router served whole sites, and each now has an accepted router.
+    fn cover(&self, router: &Arc<Router>, accepts: impl Fn(&&Router) -> bool) -> bool {
+        let info = RouterInfo { router: Arc::clone(router), ..RouterInfo::default() };
+        let names = hostnames(&[(&String::new(), &info)]).0;
+        let is_served = |name| self.0.get(name).into_iter().flatten().any(&accepts);
+        !router.rule.contains("&&") && !names.is_empty() && names.iter().all(is_served)
+    }
 }
 
 pub(crate) const GONE: &str = "upstream-gone";
