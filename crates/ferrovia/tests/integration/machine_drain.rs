@@ -293,7 +293,7 @@ fn server_that_fails_its_checks_is_no_survivor() {
 }
 
 #[test]
-fn old_failures_of_an_idle_server_block_no_drain() {
+fn server_that_fails_requests_is_no_survivor_without_alerts() {
     let (one, two) = (Machine::start("one"), Machine::start("two"));
     let mut file = routes(&[one.url(), two.url()], json!({}));
     file["http"]["services"]["s"]["loadBalancer"]["strategy"] = json!("wrr");
@@ -301,9 +301,7 @@ fn old_failures_of_an_idle_server_block_no_drain() {
     two.is_failing.store(true, Ordering::Relaxed);
     let failures = (0..16).filter(|_| site.get("a.test", "/").0 == "503").count();
     assert_eq!(failures, 8);
-    two.is_failing.store(false, Ordering::Relaxed);
-    check(&site, &format!("drain {}", one.address), 0, SAFE);
-    assert_eq!(site.get("a.test", "/").1, "<two>");
+    check(&site, &format!("drain {}", one.address), 1, "last available server of s@file");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
 use routing::compile::RuntimeStatus;
-use routing::{ServerPool, Service, qualify};
+use routing::{Endpoint, RequestTrend, ServerPool, Service, qualify};
 
 use super::inventory::ListedServer;
 
@@ -44,9 +44,19 @@ impl Survivors {
         let is_down = |id| {
             self.results.get(id).is_some_and(|(time, is_up)| !is_up && time.elapsed() < RESULT_TTL)
         };
-        pool.available_endpoints(CoarseInstant::from_instant(Instant::now())).any(|it| {
-            !leaving.contains(&it.id) && !is_down(&it.id) && !self.failing.contains(&it.id)
-        })
+        let available = pool.available_endpoints(CoarseInstant::from_instant(Instant::now()));
+        let (going, staying): (Vec<_>, Vec<_>) = available.partition(|it| leaving.contains(&it.id));
+        // Nothing evaluates sites without the API or alerts. A URL that fails everywhere is no cause.
+        let keeps_failing = |it: &&Endpoint| {
+            let age = it.last_failures.failure().and_then(|failure| failure.time.elapsed().ok());
+            matches!(it.outcomes.trend(), RequestTrend::Failing(FAILURES_MIN..))
+                && age.is_none_or(|age| age < FAILURE_TTL)
+        };
+        let is_worse = |it| {
+            keeps_failing(it)
+                && going.iter().any(|it| it.outcomes.trend() == RequestTrend::NotFailing)
+        };
+        staying.iter().any(|it| !is_down(&it.id) && !self.failing.contains(&it.id) && !is_worse(it))
     }
 
     /// Returns `true` if a service is reached only through parents that switch to a working sibling.
@@ -76,5 +86,9 @@ impl Survivors {
     }
 }
 
+/// Failed requests in a row.
+const FAILURES_MIN: u32 = 6;
+/// Without visitors, no request shows that a server has recovered.
+const FAILURE_TTL: Duration = Duration::from_secs(30);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const RESULT_TTL: Duration = Duration::from_secs(10);
