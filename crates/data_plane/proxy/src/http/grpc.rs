@@ -4,7 +4,7 @@
 
 use exchange::{Exchange, Request, Response};
 use header_list::HeaderList;
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, TE};
 use http::{Method, StatusCode, Version};
 
 use crate::http::request_origin::Downstream;
@@ -18,8 +18,15 @@ pub(crate) fn is_grpc(headers: &HeaderList) -> bool {
 }
 
 #[inline]
-pub(crate) fn is_call(version: Version, method: &Method, headers: &HeaderList) -> bool {
+fn is_call(version: Version, method: &Method, headers: &HeaderList) -> bool {
     version >= Version::HTTP_2 && method == Method::POST && is_grpc(headers)
+}
+
+/// Returns `true` if an error may be sent as 200 with a gRPC status. An authentication subrequest
+/// can have a call's method and type, and takes 200 for consent. It never has `te: trailers`.
+#[inline]
+pub(crate) fn expects_status(version: Version, method: &Method, headers: &HeaderList) -> bool {
+    is_call(version, method, headers) && headers.get(TE).is_some_and(|value| value == "trailers")
 }
 
 /// Lets a forwarded call wait for its client. Its server may send no head until it has a message.

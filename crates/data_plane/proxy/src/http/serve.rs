@@ -78,7 +78,7 @@ pub(crate) fn serve<R: Responder>(
             record.request_id = Some(ids.assign(connection.peer.ip(), &head.headers));
         }
         // `grpcWeb` rewrites its requests, whose clients expect no such status.
-        let is_grpc_call = grpc::is_call(head.version, &head.method, &head.headers);
+        let is_grpc_call = grpc::expects_status(head.version, &head.method, &head.headers);
         let hostname = &worker.hostname;
         let (real_client, trusts_peer) =
             client_address::identify_client(&settings.http, connection, &head.headers, trusts_peer);

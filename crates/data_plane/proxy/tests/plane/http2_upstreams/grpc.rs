@@ -25,9 +25,18 @@ fn begin_call(rig: &Rig, content_type: &str) -> Client {
 
 /// Returns the HTTP and the gRPC status of a call that ends without a message.
 fn final_status(rig: &Rig, content_type: &str, upstream: impl FnOnce()) -> (u16, Option<String>) {
+    let request = http::Request::post("http://a/").header("content-type", content_type);
+    status_of(rig, request.header("te", "trailers"), upstream)
+}
+
+fn status_of(
+    rig: &Rig,
+    request: http::request::Builder,
+    upstream: impl FnOnce(),
+) -> (u16, Option<String>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let address = rig.address;
-    let request = http::Request::post("http://a/").header("content-type", content_type).body(());
+    let request = request.body(());
     let call = async {
         let socket = tokio::net::TcpStream::connect(address).await.expect("a connection");
         let (mut sender, connection) = h2::client::handshake(socket).await.expect("a handshake");
@@ -83,6 +92,15 @@ fn grpc_web_client_keeps_the_http_status() {
     let middlewares = vec![("web", web), ("buffer", buffering)];
     let rig = Setup { middlewares, ..short_timeout(&server) }.start();
     assert_eq!(final_status(&rig, "application/grpc-web", || {}), (408, None));
+}
+
+#[test]
+fn authentication_subrequest_with_the_type_of_a_call_gets_no_200_for_an_error() {
+    let server = Server::start();
+    let buffering = Middleware { buffering: Some(Buffering::default()), ..Middleware::default() };
+    let rig = Setup { middlewares: vec![("buffer", buffering)], ..short_timeout(&server) }.start();
+    let subrequest = http::Request::post("http://a/").header("content-type", "application/grpc");
+    assert_eq!(status_of(&rig, subrequest, || {}), (408, None));
 }
 
 #[test]
