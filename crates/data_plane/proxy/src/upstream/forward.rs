@@ -12,7 +12,7 @@ use exchange::{Body, ProxyError, Request, Response};
 use crate::upstream::attempt::Attempt;
 use crate::upstream::connect::{connect, may_speak_http2};
 use crate::upstream::http2;
-use crate::upstream::non_multiplexed::send;
+use crate::upstream::non_multiplexed::{late_end, send, send_at_once};
 use crate::upstream::ntlm_pinning::PinOwner;
 
 /// If connecting takes longer, the server's listen backlog may be full.
@@ -30,8 +30,7 @@ pub(crate) async fn forward(
     {
         return Box::pin(forward_pinned(attempt, request)).await;
     }
-    let is_replayable = request.method.is_idempotent()
-        && (!matches!(request.body, Body::Stream(_)) || request.body.try_clone().is_some());
+    let mut is_replayable = can_replay(request);
     // A request that cannot be replayed justifies a system call to check the connection.
     if let Some(lease) = attempt.connections.checkout(
         attempt.server,
@@ -39,8 +38,13 @@ pub(crate) async fn forward(
         !is_replayable,
         attempt.worker.clock.now(),
     ) {
+        // The server may close the connection meanwhile, so an empty request must be replayable.
+        if late_end::needs_probe(request) {
+            Box::pin(late_end::probe(&mut request.body)).await;
+            is_replayable = can_replay(request);
+        }
         let replay_body = is_replayable.then(|| request.body.clone_buffered());
-        match send(attempt, request, lease).await {
+        match send_at_once(attempt, request, lease).await {
             // The server closed the idle connection while the request was in flight.
             Err(failure) if failure.allows_resend(&request.method) && replay_body.is_some() => {
                 request.body = replay_body.unwrap_or_default();
@@ -54,6 +58,12 @@ pub(crate) async fn forward(
     }
     // Also boxed, because new connections are rare.
     Box::pin(connect_and_forward(attempt, request)).await
+}
+
+#[inline]
+fn can_replay(request: &Request) -> bool {
+    request.method.is_idempotent()
+        && (!matches!(request.body, Body::Stream(_)) || request.body.try_clone().is_some())
 }
 
 /// Races a new connection against one that another request releases. The server's backlog may be

@@ -12,8 +12,13 @@ use http::Version;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns `true` if a request of unknown length probably has no body.
+#[inline]
+pub(crate) fn needs_probe(request: &Request) -> bool {
+    request.body.length().is_none() && may_lack_body(request)
+}
+
 #[cold]
-pub(super) fn needs_probe(request: &Request) -> bool {
+fn may_lack_body(request: &Request) -> bool {
     let usually_lacks_body = matches!(
         request.method.as_str(),
         "GET" | "HEAD" | "DELETE" | "OPTIONS" | "PROPFIND" | "SEARCH"
@@ -22,7 +27,7 @@ pub(super) fn needs_probe(request: &Request) -> bool {
 }
 
 /// Waits briefly for the first frame of a body, which becomes empty if it ends instead.
-pub(super) async fn probe(body: &mut Body) {
+pub(crate) async fn probe(body: &mut Body) {
     let deadline = tokio::time::Instant::now() + PROBE_TIMEOUT;
     loop {
         match tokio::time::timeout_at(deadline, body.next_frame()).await {

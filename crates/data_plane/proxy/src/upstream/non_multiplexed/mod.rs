@@ -4,10 +4,10 @@
 //! the bodies. The wire format is up to the protocol: [`crate::upstream::protocol_trait`].
 
 pub(crate) mod connection;
-mod late_end;
+pub(crate) mod late_end;
 mod response;
 mod send;
 mod upload;
 
 pub(crate) use self::response::ResponseBody;
-pub(crate) use self::send::send;
+pub(crate) use self::send::{send, send_at_once};

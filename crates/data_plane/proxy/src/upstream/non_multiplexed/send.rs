@@ -31,13 +31,22 @@ pub(crate) async fn send(
     request: &mut Request,
     lease: ConnectionLease,
 ) -> Result<Response, ProxyError> {
+    if late_end::needs_probe(request) {
+        Box::pin(late_end::probe(&mut request.body)).await;
+    }
+    send_at_once(attempt, request, lease).await
+}
+
+/// The same without waiting for a late end of the request.
+pub(crate) async fn send_at_once(
+    attempt: &Attempt<'_>,
+    request: &mut Request,
+    lease: ConnectionLease,
+) -> Result<Response, ProxyError> {
     if let Some(self_connection) = &lease.connection.self_connection
         && !self_connection.propagate_loop_count(attempt.downstream.connection.loop_count.as_ref())
     {
         return Err(loop_detection::loop_error(&attempt.server.endpoint));
-    }
-    if request.body.length().is_none() && late_end::needs_probe(request) {
-        Box::pin(late_end::probe(&mut request.body)).await;
     }
     let length = match &request.body {
         Body::Empty => BodyLength::None,

@@ -50,6 +50,28 @@ fn get_whose_stream_ends_late_has_no_body_unless_one_arrives() {
 }
 
 #[test]
+fn get_whose_stream_ends_late_is_sent_again_if_its_idle_connection_closes() {
+    let server = Server::start();
+    let rig = Rig::new(server.address);
+    let mut client = Frames::connect(rig.address);
+    let head = encode_request_block("GET", "/", &[]);
+    client.send(encode_frame(HEADERS, END_HEADERS | END_STREAM, 1, &head));
+    let mut idle = server.accept();
+    idle.request();
+    idle.send(ok("first"));
+    assert_eq!(client.streamed(1).text(), "first");
+
+    client.send(encode_frame(HEADERS, END_HEADERS, 3, &head));
+    client.send(encode_frame(DATA, END_STREAM, 3, b""));
+    idle.request();
+    drop(idle);
+    let mut fresh = server.accept();
+    fresh.request();
+    fresh.send(ok("second"));
+    assert_eq!(client.streamed(3).text(), "second");
+}
+
+#[test]
 fn get_whose_stream_stays_open_is_forwarded_anyway() {
     let server = Server::start();
     let rig = Rig::new(server.address);
