@@ -155,9 +155,10 @@ impl ExternalService {
         let result = tokio::time::timeout(self.timeout, future).await;
         let result = result.unwrap_or(Err(ExternalServiceError::Late));
         match &result {
-            Ok(_) => call.record_reply(),
             Err(ExternalServiceError::Late) => call.record_timeout(),
-            Err(_) => {}
+            Err(ExternalServiceError::ClientGone) => {}
+            // The operator may have chosen to pass requests on timeouts, but not on failures.
+            _ => call.record_reply(),
         }
         match &result {
             Ok(_) | Err(ExternalServiceError::ClientGone) => {}
