@@ -14,12 +14,14 @@ use routing::compile::RouterInfo;
 use routing::qualify;
 
 use crate::change_log::ChangeLog;
-use crate::indexed_router::{IndexedRouter, hostnames, may_share_entry_point};
+use crate::indexed_router::{IndexedRouter, NamedRouter, hostnames, may_share_entry_point};
 use crate::missed_routers::Demands;
 use crate::service_tree::reachable_balancers;
 use crate::verdict::{State, Verdict};
 
 pub(crate) type Instances = Vec<Arc<FailedInstance>>;
+/// The gone instances whose sites others have served since: provider, name and time of removal.
+pub(crate) type Superseded = HashSet<(Arc<str>, String, SystemTime)>;
 
 #[derive(Default)]
 pub(crate) struct FailedInstances {
@@ -62,7 +64,8 @@ impl FailureContext<'_> {
 }
 
 impl FailedInstances {
-    pub(crate) fn new(context: &FailureContext<'_>) -> Self {
+    /// Updates `superseded`, so that a successor's later stop revives no old failure.
+    pub(crate) fn new(context: &FailureContext<'_>, superseded: &mut Superseded) -> Self {
         let FailureContext { state, open, changes, demands, .. } = context;
         let mut index = Self { demands: Arc::clone(demands), ..Self::default() };
         let routers = &state.runtime.routers;
@@ -76,10 +79,35 @@ impl FailedInstances {
             }
             by_rule
         });
-        let by_hostname = LazyCell::new(|| WholeSites::new(state));
+        let by_hostname = LazyCell::new(|| WholeSites::new(routers.iter()));
         let served = LazyCell::new(|| hostnames(&Vec::from_iter(routers.iter())).0);
+        let is_replaced = |instance: &FailedInstance, name: &str, router: &Arc<Router>| {
+            // An entry point may add TLS to a router.
+            let takes_over = |other: &&Router| {
+                (other.tls.is_some() || router.tls.is_none())
+                    && may_share_entry_point(router, other)
+            };
+            // No operator can remove an instance that is gone, so any successor ends it.
+            by_rule.get(&router.rule).into_iter().flatten().any(takes_over)
+                || names.contains(name)
+                || instance.gone_since.is_some() && by_hostname.cover(router, takes_over)
+        };
+        let mut superseded_before = std::mem::take(superseded);
         for update in state.updates.iter() {
             for instance in update.failed_instances.iter().flatten() {
+                if let Some(since) = instance.gone_since {
+                    let id = (Arc::clone(&update.provider), instance.name.clone(), since);
+                    let has_successor = |(name, router): (&String, &Arc<Router>)| {
+                        is_replaced(instance, &format!("{name}@{}", update.provider), router)
+                    };
+                    if superseded_before.remove(&id)
+                        || has_only_http_routers(state, &update.provider, instance)
+                            && instance.content.configuration.http.routers.iter().all(has_successor)
+                    {
+                        superseded.insert(id);
+                        continue;
+                    }
+                }
                 let is_unexplained = instance.kind == InstanceFailure::Unexplained;
                 let is_missed = is_unexplained && !demands.is_empty();
                 if !is_confirmed(instance) && !is_missed && open.is_empty()
@@ -94,17 +122,7 @@ impl FailedInstances {
                 index.add_services(state, &update.provider, &instance);
                 for (name, router) in &instance.content.configuration.http.routers {
                     let name = format!("{name}@{}", update.provider);
-                    // An entry point may add TLS to a router.
-                    let takes_over = |other: &&Router| {
-                        (other.tls.is_some() || router.tls.is_none())
-                            && may_share_entry_point(router, other)
-                    };
-                    // No operator can remove an instance that is gone, so any successor ends it.
-                    let is_replaced =
-                        by_rule.get(&router.rule).into_iter().flatten().any(takes_over)
-                            || instance.gone_since.is_some()
-                                && by_hostname.cover(router, takes_over);
-                    if is_replaced || names.contains(&*name) {
+                    if is_replaced(&instance, &name, router) {
                         continue;
                     }
                     let info = RouterInfo { router: Arc::clone(router), ..RouterInfo::default() };
@@ -249,13 +267,29 @@ fn subjects(name: &str, router: &Arc<Router>) -> Vec<String> {
     subjects
 }
 
+/// Returns `true` if an instance's HTTP routers are all that it can be missed for.
+fn has_only_http_routers(
+    state: &ControlPlaneState,
+    provider: &str,
+    instance: &FailedInstance,
+) -> bool {
+    let configuration = &instance.content.configuration;
+    let is_emptied = |name: &String| {
+        let service = state.runtime.services.get(&format!("{name}@{provider}"));
+        service.is_some_and(|it| it.servers().is_empty())
+    };
+    !configuration.http.routers.is_empty()
+        && configuration.tcp.services.is_empty()
+        && !configuration.http.services.keys().any(is_emptied)
+}
+
 /// The routers that serve all requests for a hostname, by that hostname.
 struct WholeSites<'a>(HashMap<String, Vec<&'a Router>>);
 
 impl<'a> WholeSites<'a> {
-    fn new(state: &'a ControlPlaneState) -> Self {
+    fn new(routers: impl Iterator<Item = NamedRouter<'a>>) -> Self {
         let mut all: HashMap<_, Vec<_>> = HashMap::new();
-        for (name, info) in state.runtime.routers.iter() {
+        for (name, info) in routers {
             if !info.router.rule.contains("&&") {
                 for hostname in hostnames(&[(name, info)]).0 {
                     all.entry(hostname).or_default().push(&*info.router);
@@ -275,3 +309,27 @@ impl<'a> WholeSites<'a> {
 }
 
 pub(crate) const GONE: &str = "upstream-gone";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(gone: &str, successor: &str, expected: bool) {
+        let router = |rule: &str| Arc::new(Router { rule: rule.to_owned(), ..Router::default() });
+        let info = RouterInfo { router: router(successor), ..RouterInfo::default() };
+        let name = "successor@docker".to_owned();
+        let sites = WholeSites::new([(&name, &info)].into_iter());
+        assert_eq!(sites.cover(&router(gone), |_| true), expected);
+        assert!(!sites.cover(&router(gone), |_| false));
+    }
+
+    #[test]
+    fn successor_must_serve_all_requests_for_all_hostnames() {
+        check("Host(`a.test`)", "Host(`A.test`) || Host(`www.a.test`)", true);
+        check("Host(`a.test`) || Host(`www.a.test`)", "Host(`a.test`)", false);
+        check("Host(`a.test`)", "Host(`a.test`) && PathPrefix(`/api`)", false);
+        check("Host(`a.test`) && PathPrefix(`/api`)", "Host(`a.test`)", false);
+        check("PathPrefix(`/`)", "Host(`a.test`)", false);
+    }
+}

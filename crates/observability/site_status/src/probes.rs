@@ -18,7 +18,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::change_log::ChangeLog;
-use crate::failed_instances::{FailedInstances, FailureContext};
+use crate::failed_instances::{FailedInstances, FailureContext, Superseded};
 use crate::site_check::{CheckResult, CheckTrigger, SiteChecker};
 use crate::site_health::SiteHealthMap;
 use crate::site_index::{Site, SiteIndex};
@@ -41,6 +41,7 @@ pub struct StatusProbes {
     open_alerts: Mutex<Arc<OpenAlerts>>,
     have_alerts_changed: AtomicBool,
     dismissals: Mutex<Dismissals>,
+    superseded: Mutex<Superseded>,
     /// The IDs of the servers that failed in the last evaluation.
     pub(crate) failing_servers: Mutex<HashSet<u64>>,
     pub(crate) changes: Mutex<ChangeLog>,
@@ -131,13 +132,16 @@ impl StatusProbes {
         {
             let settings = lock(&self.settings).clone();
             lock(&self.changes).update(state);
-            let failures = FailedInstances::new(&FailureContext {
-                state,
-                open: &self.open_alerts(),
-                changes: &lock(&self.changes),
-                demands,
-                dismissals: &lock(&self.dismissals),
-            });
+            let failures = FailedInstances::new(
+                &FailureContext {
+                    state,
+                    open: &self.open_alerts(),
+                    changes: &lock(&self.changes),
+                    demands,
+                    dismissals: &lock(&self.dismissals),
+                },
+                &mut lock(&self.superseded),
+            );
             *known = (Arc::downgrade(state), Arc::new(SiteIndex::new(state, &settings, failures)));
             self.visitors.retain_hostnames(|hostname| known.1.site(hostname).is_some());
             lock(&self.dns_results).retain(|hostname, _| known.1.site(hostname).is_some());
@@ -258,6 +262,7 @@ impl Default for StatusProbes {
             open_alerts: Mutex::default(),
             have_alerts_changed: AtomicBool::new(false),
             dismissals: Mutex::default(),
+            superseded: Mutex::default(),
             failing_servers: Mutex::default(),
             changes: Mutex::default(),
             dns_results: Mutex::default(),

@@ -91,7 +91,7 @@ impl DockerClient {
         self.podman_version.get().is_some()
     }
 
-    /// Returns `true` for Podman up to 4.3, which stops a container without an event.
+    /// Returns `true` for Podman up to 4.3, which never sends a stop event. Later versions may.
     pub(super) fn lacks_stop_events(&self) -> bool {
         self.podman_version.get().is_some_and(|version| version <= (4, 3))
     }
