@@ -193,7 +193,8 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
       ),
     );
     const { check, mutedUntil, isMonitored, hasDestination, lastChange } = site;
-    renew(monitoring, [check, mutedUntil, isMonitored, hasDestination, lastChange], () => monitoringRows(site));
+    const shown = [check, mutedUntil, isMonitored, hasDestination, lastChange, site.isGone, site.drainedMachines];
+    renew(monitoring, shown, () => monitoringRows(site));
     renew(routers, site.routers, () => rootFirst(site).map(row));
     renew(actions, site.middlewares, () => [
       site.middlewares
