@@ -1,8 +1,8 @@
 //! Lets one caller at a time probe a dependency that keeps timing out.
 
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU8};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 use std::time::{Duration, Instant};
 
 /// The state of one dependency. It is frozen once a call that began after a timeout has timed out
@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 pub struct ProbeGate {
     successive_timeouts: AtomicU8,
     is_probing: AtomicBool,
-    timed_out_at: Mutex<Option<Instant>>,
+    first_timeout_at: OnceLock<Instant>,
+    /// The time of the last timeout, in milliseconds since the first.
+    last_timeout_ms: AtomicU64,
 }
 
 /// A call in flight. Dropping it says nothing about the dependency.
@@ -28,23 +30,20 @@ const FROZEN_TTL: Duration = Duration::from_secs(3);
 
 impl ProbeGate {
     /// Begins a call. Returns `None` for an optional one while another probes a frozen dependency.
-    pub fn enter(&self, is_optional: bool) -> Option<GatedCall<'_>> {
+    pub fn enter(&self, is_optional: bool, now: Instant) -> Option<GatedCall<'_>> {
         let earlier_timeouts = self.successive_timeouts.load(Relaxed);
         let is_probe =
-            is_optional && earlier_timeouts >= FROZEN_TIMEOUTS && self.is_known_to_be_frozen();
+            is_optional && earlier_timeouts >= FROZEN_TIMEOUTS && self.is_known_to_be_frozen(now);
         if is_probe && self.is_probing.swap(true, Relaxed) {
             return None;
         }
         Some(GatedCall { gate: self, earlier_timeouts, is_probe })
     }
 
-    fn is_known_to_be_frozen(&self) -> bool {
+    fn is_known_to_be_frozen(&self, now: Instant) -> bool {
+        let expiry = Duration::from_millis(self.last_timeout_ms.load(Relaxed)) + FROZEN_TTL;
         self.is_probing.load(Relaxed)
-            || self.timed_out_at().is_some_and(|time| time.elapsed() < FROZEN_TTL)
-    }
-
-    fn timed_out_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.timed_out_at.lock().unwrap_or_else(PoisonError::into_inner)
+            || self.first_timeout_at.get().is_some_and(|first| now < *first + expiry)
     }
 }
 
@@ -56,8 +55,10 @@ impl GatedCall<'_> {
         }
     }
 
-    pub fn record_timeout(self) {
-        *self.gate.timed_out_at() = Some(Instant::now());
+    pub fn record_timeout(self, now: Instant) {
+        let since_first =
+            now.saturating_duration_since(*self.gate.first_timeout_at.get_or_init(|| now));
+        self.gate.last_timeout_ms.store(since_first.as_millis() as u64, Relaxed);
         let (before, after) = (self.earlier_timeouts, self.earlier_timeouts.saturating_add(1));
         let _ = self.gate.successive_timeouts.compare_exchange(before, after, Relaxed, Relaxed);
     }
@@ -73,23 +74,29 @@ impl Drop for GatedCall<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use super::*;
 
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+
     fn admits_two(gate: &ProbeGate, is_optional: bool) -> bool {
-        [gate.enter(is_optional), gate.enter(is_optional)].iter().all(Option::is_some)
+        [gate.enter(is_optional, *START), gate.enter(is_optional, *START)]
+            .iter()
+            .all(Option::is_some)
     }
 
     fn time_out(gate: &ProbeGate) {
-        gate.enter(true).expect("a call").record_timeout();
+        gate.enter(true, *START).expect("a call").record_timeout(*START);
     }
 
     #[test]
     fn one_stall_skips_no_call_however_many_it_delays() {
         let gate = ProbeGate::default();
-        let calls = Vec::from_iter((0..50).filter_map(|_| gate.enter(true)));
-        calls.into_iter().for_each(GatedCall::record_timeout);
+        let calls = Vec::from_iter((0..50).filter_map(|_| gate.enter(true, *START)));
+        calls.into_iter().for_each(|call| call.record_timeout(*START));
         assert!(admits_two(&gate, true));
-        gate.enter(true).expect("a call").record_reply();
+        gate.enter(true, *START).expect("a call").record_reply();
         time_out(&gate);
         assert!(admits_two(&gate, true));
     }
@@ -98,10 +105,12 @@ mod tests {
     fn old_timeouts_skip_no_call_until_the_next_one() {
         let gate = ProbeGate::default();
         (0..2).for_each(|_| time_out(&gate));
-        *gate.timed_out_at() = Instant::now().checked_sub(FROZEN_TTL);
-        assert!(admits_two(&gate, true));
-        time_out(&gate);
-        assert!(!admits_two(&gate, true));
+        let later = *START + FROZEN_TTL;
+        let [first, second] = [(); 2].map(|()| gate.enter(true, later).expect("a call"));
+        first.record_timeout(later);
+        drop(second);
+        let _probe = gate.enter(true, later).expect("a probe");
+        assert!(gate.enter(true, later).is_none());
     }
 
     #[test]
@@ -111,7 +120,7 @@ mod tests {
         assert!(!admits_two(&gate, true));
         assert!(admits_two(&gate, false));
         // The probe whose client has left makes room for the next.
-        gate.enter(true).expect("a probe").record_reply();
+        gate.enter(true, *START).expect("a probe").record_reply();
         assert!(admits_two(&gate, true));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use clients::{Scheme, Url};
@@ -151,11 +151,12 @@ impl ExternalService {
         &self,
         future: impl Future<Output = Result<T, ExternalServiceError>>,
     ) -> Result<T, ExternalServiceError> {
-        let call = self.gate.enter(self.is_optional).ok_or(ExternalServiceError::Late)?;
+        let call =
+            self.gate.enter(self.is_optional, Instant::now()).ok_or(ExternalServiceError::Late)?;
         let result = tokio::time::timeout(self.timeout, future).await;
         let result = result.unwrap_or(Err(ExternalServiceError::Late));
         match &result {
-            Err(ExternalServiceError::Late) => call.record_timeout(),
+            Err(ExternalServiceError::Late) => call.record_timeout(Instant::now()),
             Err(ExternalServiceError::ClientGone) => {}
             // The operator may have chosen to pass requests on timeouts, but not on failures.
             _ => call.record_reply(),

@@ -87,14 +87,14 @@ impl Node {
         command: ScriptCommand<'_>,
         is_asking: bool,
     ) -> Result<ScriptReply, RedisScriptError> {
-        let Some(call) = self.gate.enter(command.script.is_optional) else {
+        let Some(call) = self.gate.enter(command.script.is_optional, Instant::now()) else {
             return Err(RedisScriptError::TimedOut { address: Arc::clone(&self.address) });
         };
         let connection = match self.get_or_connect(worker).await {
             Ok(connection) => connection,
             Err(ConnectFailure { error, has_timed_out }) => {
                 if has_timed_out {
-                    call.record_timeout();
+                    call.record_timeout(Instant::now());
                 }
                 return Err(error);
             }
@@ -105,7 +105,7 @@ impl Node {
             // Drop the connection, so that the next command does not wait behind this one.
             ScriptReply::TimedOut => {
                 self.discard_connection(worker, &connection);
-                call.record_timeout();
+                call.record_timeout(Instant::now());
             }
             _ => call.record_reply(),
         }
