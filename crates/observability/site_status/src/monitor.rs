@@ -157,8 +157,7 @@ impl SiteMonitor {
         let mut memory = HealthMemory::default();
         let mut connectable = HashSet::new();
         loop {
-            let pause = scaled_pause(&self.state.borrow());
-            sleep(pause).await;
+            self.pause_evaluation().await;
             self.probes.drop_outdated_index(&self.state.borrow());
             if self.probes.health.receiver_count() == 0 {
                 self.probes.subscribed.notified().await;
@@ -173,6 +172,18 @@ impl SiteMonitor {
             memory = spawn_blocking(move || monitor.evaluate_health(&connectable, memory))
                 .await
                 .unwrap_or_default();
+        }
+    }
+
+    /// Follows the number of routers, because readiness can precede the state that has them.
+    async fn pause_evaluation(&self) {
+        let start = tokio::time::Instant::now();
+        loop {
+            let end = start + scaled_pause(&self.state.borrow());
+            if end <= tokio::time::Instant::now() {
+                return;
+            }
+            sleep_until(end).await;
         }
     }
 
