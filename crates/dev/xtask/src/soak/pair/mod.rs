@@ -64,11 +64,13 @@ fn soak(deployment: &Deployment, duration: Duration) -> Result<Vec<String>> {
 
     let (traffic, started) = (Traffic::start(deployment)?, Instant::now());
     let (mut changes, mut usage) = (Changes::new(deployment), Usage::default());
+    let mut problems = Vec::new();
     while started.elapsed() < duration {
         changes.run_round()?;
         usage.sample(nodes, started.elapsed())?;
+        problems.extend(report_false_alerts(deployment));
     }
-    let mut problems = traffic.stop();
+    problems.extend(traffic.stop());
     println!("{changes}; {} certificates", deployment.certificate_count());
     problems.extend(usage.find_growth());
 
@@ -83,14 +85,21 @@ fn soak(deployment: &Deployment, duration: Duration) -> Result<Vec<String>> {
     }
     changes.run_round()?;
     problems.extend(traffic.stop());
-    problems.extend(deployment.take_alerts().into_iter().map(|it| format!("a false alert: {it}")));
+    problems.extend(report_false_alerts(deployment));
 
     // The silence so far means something only if a real outage is reported.
+    println!("a real outage:");
     deployment.break_upstreams();
     let _traffic = Traffic::start(deployment)?;
     let alert = wait_for("an alert", WAIT_TIMEOUT, || Ok(deployment.take_alerts().pop()));
     problems.extend(alert.err().map(|_| "a real outage sent no alert".to_owned()));
     Ok(problems)
+}
+
+/// Prints and returns the alerts since the last call.
+fn report_false_alerts(deployment: &Deployment) -> Vec<String> {
+    let problems = deployment.take_alerts().into_iter().map(|it| format!("a false alert: {it}"));
+    problems.inspect(|problem| println!("  {problem}")).collect()
 }
 
 /// The nodes return the memory of their startup within this time.

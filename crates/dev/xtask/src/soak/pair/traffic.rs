@@ -64,11 +64,17 @@ impl Traffic {
         F: FnMut(&Node, u64) -> Result<()> + Send + 'static,
     {
         let load = LoadGenerator::start(self.nodes.len(), Duration::from_millis(pause), |index| {
-            let (nodes, mut step, mut count) =
-                (Arc::clone(&self.nodes), client(&self.nodes[index]), 0);
+            let (nodes, mut step) = (Arc::clone(&self.nodes), client(&self.nodes[index]));
+            let (mut count, mut failure_count) = (0, 0);
             move |_| {
                 count += 1;
-                step(&nodes[index], count).with_context(|| nodes[index].name().to_owned())
+                let result = step(&nodes[index], count);
+                result.with_context(|| nodes[index].name().to_owned()).inspect_err(|error| {
+                    failure_count += 1;
+                    if failure_count <= FAILURES_SHOWN {
+                        println!("  {name} failed: {error:#}");
+                    }
+                })
             }
         });
         self.loads.push((name, load));
@@ -86,7 +92,8 @@ impl Traffic {
                 latencies.quantile(0.99),
                 latencies.max()
             );
-            problems.extend(seen.failures.iter().take(3).map(|error| format!("{name}: {error}")));
+            let failures = seen.failures.iter().take(FAILURES_SHOWN);
+            problems.extend(failures.map(|error| format!("{name}: {error}")));
         }
         problems
     }
@@ -200,4 +207,6 @@ const DASHBOARD_PATHS: [&str; 8] = [
     "/api/nodes",
     "/api/journal",
 ];
+/// Each client prints its first failures at once, so that nobody waits for a run that has failed.
+const FAILURES_SHOWN: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(10);
