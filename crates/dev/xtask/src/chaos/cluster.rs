@@ -60,7 +60,9 @@ impl Cluster {
         for (name, is_control) in
             control_nodes.chain([("spare".to_owned(), true)]).chain(data_nodes)
         {
-            nodes.push(Node::create(Host::create(&name, nodes.len())?, is_control, binary, root)?);
+            let host = Host::create(&name, nodes.len())?;
+            // A small disk is quick to fill.
+            nodes.push(Node::create(host, is_control, binary, root, "32m")?);
         }
         nodes[topology.control_nodes].status().is_absent = true;
         let member =

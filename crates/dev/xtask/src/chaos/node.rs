@@ -59,12 +59,18 @@ pub(crate) enum Phase {
 }
 
 impl Node {
-    pub(crate) fn create(host: Host, is_control: bool, binary: &Path, root: &Path) -> Result<Self> {
+    pub(crate) fn create(
+        host: Host,
+        is_control: bool,
+        binary: &Path,
+        root: &Path,
+        disk_size: &str,
+    ) -> Result<Self> {
         let (binary, directory) = (binary.to_owned(), root.join(&host.name));
         let (process, status) = Default::default();
         let node = Self { host, is_control, binary, directory, process, status };
         fs::create_dir_all(node.path("dynamic"))?;
-        mount_disk(&node.path("disk"), "32m")?;
+        mount_disk(&node.path("disk"), disk_size)?;
         Ok(node)
     }
 

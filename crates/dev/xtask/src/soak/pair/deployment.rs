@@ -51,7 +51,8 @@ impl Deployment {
     pub(super) fn start(binary: &Path, root: &Path) -> Result<Self> {
         network::create()?;
         let create = |number: usize| {
-            Node::create(Host::create(&format!("edge{}", number + 1), number)?, true, binary, root)
+            let host = Host::create(&format!("edge{}", number + 1), number)?;
+            Node::create(host, true, binary, root, "1g")
         };
         let (acme_server, issuing_root) = start_acme_server(root)?;
         let (site, alerts) = (Site::start()?, RequestLog::default());

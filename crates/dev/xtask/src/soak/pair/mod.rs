@@ -65,14 +65,17 @@ fn soak(deployment: &Deployment, duration: Duration) -> Result<Vec<String>> {
     let (traffic, started) = (Traffic::start(deployment)?, Instant::now());
     let (mut changes, mut usage) = (Changes::new(deployment), Usage::default());
     let mut problems = Vec::new();
-    while started.elapsed() < duration {
-        changes.run_round()?;
-        usage.sample(nodes, started.elapsed())?;
+    let mut outcome = Ok(());
+    while outcome.is_ok() && started.elapsed() < duration {
+        outcome = changes.run_round().and_then(|()| usage.sample(nodes, started.elapsed()));
         problems.extend(report_false_alerts(deployment));
     }
     problems.extend(traffic.stop());
     println!("{changes}; {} certificates", deployment.certificate_count());
     problems.extend(usage.find_growth());
+    problems.extend(usage.find_oversized_data_dir());
+    // A run that ends early still prints its figures.
+    outcome?;
 
     // An upgrade would hide what the traffic has left behind, so this comes first.
     problems.extend(IdleCost::wait_for_return(nodes, &idle_before)?);

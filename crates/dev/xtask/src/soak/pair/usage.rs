@@ -10,15 +10,10 @@ use crate::chaos::node::{DATA_DIR, Node};
 use crate::chaos::site;
 use crate::external_programs::capture_output;
 
-/// Each figure with the growth that counts as noise.
-const FIGURES: [(&str, u64); 5] = [
-    ("memory, KiB", 2048),
-    ("descriptors", 20),
-    ("threads", 2),
-    ("metric series", 50),
-    ("dataDir, KiB", 512),
-];
-type Figures = [u64; FIGURES.len()];
+const NAMES: [&str; 5] = ["memory, KiB", "descriptors", "threads", "metric series", "dataDir, KiB"];
+/// The growth that counts as noise, for the figures that must level off.
+const NOISE: [u64; 4] = [2048, 20, 2, 50];
+type Figures = [u64; NAMES.len()];
 
 /// The highest figures among the nodes, after each round.
 #[derive(Default)]
@@ -44,11 +39,21 @@ impl Usage {
         }
         let [earlier, later] = [2, 3].map(|quarter| self.median(quarter));
         println!("third quarter: {}\nlast quarter: {}", describe(&earlier), describe(&later));
-        let figures = FIGURES.into_iter().zip(earlier.into_iter().zip(later));
+        let figures = NAMES.into_iter().zip(NOISE).zip(earlier.into_iter().zip(later));
         figures
             .filter(|((_, noise), (earlier, later))| *later > earlier + (earlier / 20).max(*noise))
             .map(|((name, _), (earlier, later))| format!("{name}: grows from {earlier} to {later}"))
             .collect()
+    }
+
+    /// `dataDir` cannot level off in a run: the journal grows until its compaction, and logouts,
+    /// the traffic history and deleted objects take hours to reach their limits.
+    pub(super) fn find_oversized_data_dir(&self) -> Option<String> {
+        self.0.iter().find_map(|(elapsed, [.., size])| {
+            let minutes = elapsed.as_secs() / 60;
+            let bound = EDIT_HISTORY_KIB + DATA_DIR_KIB_PER_MINUTE * minutes;
+            (*size > bound).then(|| format!("dataDir: {size} KiB after {minutes} minutes"))
+        })
     }
 
     fn median(&self, quarter: usize) -> Figures {
@@ -86,7 +91,7 @@ impl IdleCost {
         let started = Instant::now();
         while started.elapsed() < RETURN_TIMEOUT {
             let Self { cpu_percent, figures } = Self::measure(nodes)?;
-            let is_back = |index: usize| figures[index] <= before.figures[index] + FIGURES[index].1;
+            let is_back = |index: usize| figures[index] <= before.figures[index] + NOISE[index];
             if cpu_percent <= before.cpu_percent * 1.25 + 0.1 && is_back(1) && is_back(2) {
                 return Ok(None);
             }
@@ -116,10 +121,14 @@ fn read_figures(nodes: &[Node]) -> Result<Figures> {
 }
 
 fn describe(figures: &Figures) -> String {
-    let parts = FIGURES.iter().zip(figures).map(|((name, _), value)| format!("{name}: {value}"));
+    let parts = NAMES.iter().zip(figures).map(|(name, value)| format!("{name}: {value}"));
     Vec::from_iter(parts).join("; ")
 }
 
+/// The journal holds a record up to three times, and the history keeps 200 changes of 40 KiB.
+const EDIT_HISTORY_KIB: u64 = 3 * 200 * 40;
+/// Three times 30 KiB of logouts, and about 25 KiB each of traffic history and deleted objects.
+const DATA_DIR_KIB_PER_MINUTE: u64 = 150;
 const REPORT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const JUDGED_TIME_MIN: Duration = Duration::from_secs(30 * 60);
 const IDLE_TIME: Duration = Duration::from_secs(30);
@@ -136,5 +145,17 @@ mod tests {
         let samples = (1..=90).map(|minute| (Duration::from_secs(60 * minute), figures(minute)));
         let problems = Usage(samples.collect()).find_growth();
         assert_eq!(problems, ["memory, KiB: grows from 78500 to 89500"]);
+    }
+
+    #[test]
+    fn data_dir_may_grow_only_until_a_compaction() {
+        let find = |compaction_minutes: u64| {
+            let figures = |minute: u64| [0, 0, 0, 0, 400 * (minute % compaction_minutes)];
+            let time = |minute: u64| Duration::from_secs(60 * minute);
+            let samples = (1..=120).map(|minute| (time(minute), figures(minute)));
+            Usage(samples.collect()).find_oversized_data_dir()
+        };
+        assert_eq!(find(60), None);
+        assert_eq!(find(1000).as_deref(), Some("dataDir: 38800 KiB after 97 minutes"));
     }
 }
