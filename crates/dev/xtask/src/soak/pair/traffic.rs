@@ -207,6 +207,6 @@ const DASHBOARD_PATHS: [&str; 8] = [
     "/api/nodes",
     "/api/journal",
 ];
-/// Each client prints its first failures at once, so that nobody waits for a run that has failed.
+/// Each client prints its first failures immediately, so that a developer can stop a failed run.
 const FAILURES_SHOWN: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(10);
