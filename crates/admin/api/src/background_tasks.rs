@@ -44,6 +44,10 @@ pub async fn run_traffic_sampler(
                 TrafficScope::Router => state.runtime.routers.contains_key(name),
                 TrafficScope::Service => state.runtime.services.contains_key(name),
             });
+            traffic.retain_servers(|name| {
+                let service = state.runtime.services.get(name).into_iter();
+                service.flat_map(|info| info.servers()).map(|server| &*server.url).collect()
+            });
         }
     }
 }

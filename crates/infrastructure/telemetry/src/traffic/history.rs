@@ -1,6 +1,6 @@
 //! Bounded store of the time series of all objects.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -99,6 +99,14 @@ impl TrafficHistory {
     pub(super) fn retain(&mut self, exists: impl Fn(TrafficScope, &str) -> bool) {
         self.series_by_object.retain(|(kind, name), _| exists(*kind, name));
         self.series_by_server.retain(|service, _| exists(TrafficScope::Service, service));
+    }
+
+    pub(super) fn retain_servers<'a>(&mut self, current_urls: impl Fn(&str) -> HashSet<&'a str>) {
+        for (service, servers) in &mut self.series_by_server {
+            let urls = current_urls(service);
+            servers
+                .retain(|url, series| urls.contains(&**url) || series.retained_request_count() > 0);
+        }
     }
 
     pub(super) fn total_data_points(&self, steps: usize) -> Vec<TrafficDataPoint> {

@@ -17,7 +17,7 @@ mod time_series;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -127,6 +127,12 @@ impl TrafficStats {
     /// servers are evicted with it.
     pub fn retain(&self, exists: impl Fn(TrafficScope, &str) -> bool) {
         self.lock().history.retain(exists);
+    }
+
+    /// Evicts the servers that have left their service, and had no traffic in the last minute.
+    /// `current_urls` returns the servers of a service.
+    pub fn retain_servers<'a>(&self, current_urls: impl Fn(&str) -> HashSet<&'a str>) {
+        self.lock().history.retain_servers(current_urls);
     }
 
     /// Returns the total traffic for the last `steps` steps.

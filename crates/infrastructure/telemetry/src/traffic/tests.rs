@@ -271,6 +271,21 @@ fn removed_services_are_evicted() {
 }
 
 #[test]
+fn replaced_server_is_evicted_after_a_minute_without_traffic() {
+    let mut stage = Stage::new();
+    for server in ["http://old", "http://new"] {
+        stage.send(sent(&Names { server: server.into(), ..names("r@file", "s@file") }));
+    }
+    let mut servers_after = |step_count: usize| {
+        (0..step_count).for_each(|_| stage.end_step());
+        stage.traffic.retain_servers(|_| HashSet::from(["http://new"]));
+        Vec::from_iter(stage.traffic.server_rates("s@file").iter().map(|(url, _)| url.to_string()))
+    };
+    assert_eq!(servers_after(30).len(), 2);
+    assert_eq!(servers_after(1), ["http://new"]);
+}
+
+#[test]
 fn memory_is_bounded_with_thousands_of_routers() {
     let mut stage = Stage::new();
     let busy = names("busy@file", "s@file");
