@@ -124,6 +124,23 @@ fn clients_cannot_inflate_label_cardinality() {
     assert_eq!(after.sum("traefik_entrypoint_requests_total", &labels), 201.0);
 }
 
+#[test]
+fn reason_series_lasts_as_long_as_its_middleware() {
+    let running = start_proxy();
+    for (requests, name) in [(1.0, "old"), (2.0, "new")] {
+        let routes = json!({"http": {
+            "routers": {"moved": {"rule": "Path(`/moved`)", "service": "app", "middlewares": [name]}},
+            "middlewares": {name: {"redirectScheme": {"scheme": "https"}}},
+        }});
+        running.apply_file("moved.yml", &routes.to_string());
+        send(running.web(), "GET /moved");
+        scrape_after(&running, requests);
+    }
+    let page = scrape_after(&running, 2.0);
+    let count = |reason| page.sum("ferrovia_entrypoint_reasons_total", &[("reason", reason)]);
+    assert_eq!(["middleware:old@file", "middleware:new@file"].map(count), [0.0, 1.0]);
+}
+
 /// What the dashboards ask for that Traefik publishes (`contrib/grafana` there), with values that are
 /// here.
 const TRAEFIKS_DASHBOARDS: [(&str, &[(&str, &str)]); 11] = [

@@ -164,7 +164,7 @@ impl RequestObserver for RecordObserver {
             status: Some(response.status.as_u16()),
             reason: record.reason.map(|reason| reason.as_str().to_owned()),
             routers: routers.map(|router| router.name.to_string()).collect(),
-            middleware: record.responsible_middleware().map(str::to_owned),
+            middleware: record.responsible_middleware().map(ToString::to_string),
             service: route.service.as_ref().map(ToString::to_string),
             received: None,
         });

@@ -168,6 +168,8 @@ impl MetricsHub {
         live.extend(entry_points.map(|name| SeriesOwner::EntryPoint(name.as_str().into())));
         let routers = state.runtime.routers.keys();
         live.extend(routers.map(|name| SeriesOwner::Router(name.as_str().into())));
+        let middlewares = state.runtime.middlewares.keys();
+        live.extend(middlewares.map(|name| SeriesOwner::Middleware(name.as_str().into())));
         for (name, info) in &state.runtime.services {
             let name: Arc<str> = name.as_str().into();
             let servers = info.servers().iter();

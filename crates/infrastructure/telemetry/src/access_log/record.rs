@@ -320,11 +320,11 @@ impl AccessRecord {
     }
 
     /// Returns the middleware that responded in place of a service, or aborted its response.
-    pub fn responsible_middleware(&self) -> Option<&str> {
+    pub fn responsible_middleware(&self) -> Option<&Arc<str>> {
         self.reason.filter(|reason| *reason == ReasonCode::Middleware)?;
         self.responding_middleware
-            .as_deref()
-            .or_else(|| self.waf_record.as_ref()?.aborted_by.as_deref())
+            .as_ref()
+            .or_else(|| self.waf_record.as_ref()?.aborted_by.as_ref())
     }
 
     /// Returns the service and server that produced [`Self::origin`], or `None` for an internal
@@ -366,7 +366,7 @@ fields! {
         QueueDuration: write_optional_nanos(record.queue_duration),
         /// Ferrovia extension: why Ferrovia generated the response itself, or why the response was
         /// aborted.
-        Reason: write_reason(record.reason, record.responsible_middleware()),
+        Reason: write_reason(record.reason, record.responsible_middleware().map(|name| &**name)),
     }
     fn host_address(host: &[u8]) {
         RequestAddr: write_string(host),

@@ -54,7 +54,7 @@ struct Sum {
 impl MetricSelection {
     fn includes(&self, scope: Scope) -> bool {
         match scope {
-            Scope::EntryPoint => self.includes_entry_points,
+            Scope::EntryPoint | Scope::Middleware => self.includes_entry_points,
             Scope::Router => self.includes_routers,
             Scope::Service => self.includes_services,
             Scope::Server => self.includes_servers,
@@ -179,6 +179,10 @@ pub(super) fn build_families(
         put(RETRIES_METRIC, MetricKind::Counter, &labels, SampleValue::Integer(count));
     }
     for ((key, reason), count) in sums.reason_counts {
+        let reason = match &key {
+            Key(Scope::Middleware, _, middleware) => format!("{reason}:{middleware}").into(),
+            _ => reason,
+        };
         let labels = words.build_labels(&key, None, &[(words.intern("reason"), reason)]);
         put(REASONS_METRIC, MetricKind::Counter, &labels, SampleValue::Integer(count));
     }
@@ -216,7 +220,7 @@ impl LabelInterner {
     ) -> Labels {
         let Key(scope, first, second) = key;
         let (first_name, second_name) = match scope {
-            Scope::EntryPoint => ("entrypoint", None),
+            Scope::EntryPoint | Scope::Middleware => ("entrypoint", None),
             Scope::Router => ("router", Some("service")),
             Scope::Service => ("service", None),
             Scope::Server => ("service", Some("url")),
@@ -254,7 +258,7 @@ struct Names {
 impl Names {
     fn for_scope(scope: Scope) -> &'static Self {
         match scope {
-            Scope::EntryPoint => &ENTRY_POINT_METRICS,
+            Scope::EntryPoint | Scope::Middleware => &ENTRY_POINT_METRICS,
             Scope::Router => &ROUTER_METRICS,
             Scope::Service => &SERVICE_METRICS,
             Scope::Server => &SERVER_METRICS,

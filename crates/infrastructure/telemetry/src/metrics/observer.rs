@@ -2,15 +2,13 @@
 //!
 //! The observer that turns access records into metrics.
 
-use std::sync::Arc;
-
 use http::HeaderValue;
 
 use crate::metrics::labels::{MethodLabel, ProtocolLabel, grpc_code};
 use crate::metrics::recorder::{MetricsRecorder, RequestMeasurement, RouteLabels, TlsLabels};
 use crate::{
-    AccessRecord, ClientRecord, IntermediateCallRecord, ObserverInterest, ReasonCode,
-    RequestObserver, TlsRecord,
+    AccessRecord, ClientRecord, IntermediateCallRecord, ObserverInterest, RequestObserver,
+    TlsRecord,
 };
 
 /// Counts a worker's exchanges. As in Traefik, it skips routers and entry points with metrics
@@ -18,30 +16,12 @@ use crate::{
 pub struct MetricsObserver {
     recorder: MetricsRecorder,
     includes_internals: bool,
-    /// Reusable buffer for `middleware:<name>`.
-    reason_buffer: String,
 }
 
 impl MetricsObserver {
     /// Creates an observer. With `includes_internals`, internal services are counted too.
     pub fn new(recorder: MetricsRecorder, includes_internals: bool) -> Self {
-        Self { recorder, includes_internals, reason_buffer: String::new() }
-    }
-
-    fn record_reason(
-        &mut self,
-        entry_point: &Arc<str>,
-        reason: ReasonCode,
-        middleware: Option<&str>,
-    ) {
-        let Some(middleware) = middleware else {
-            return self.recorder.record_reason(entry_point, reason.as_str());
-        };
-        self.reason_buffer.clear();
-        self.reason_buffer.push_str(reason.as_str());
-        self.reason_buffer.push(':');
-        self.reason_buffer.push_str(middleware);
-        self.recorder.record_reason(entry_point, &self.reason_buffer);
+        Self { recorder, includes_internals }
     }
 }
 
@@ -58,7 +38,8 @@ impl RequestObserver for MetricsObserver {
         }
         let AccessRecord { request, response, route, .. } = record;
         if let Some(reason) = record.reason {
-            self.record_reason(client.entry_point, reason, record.responsible_middleware());
+            let middleware = record.responsible_middleware();
+            self.recorder.record_reason(client.entry_point, reason.as_str(), middleware);
         }
         // A request that failed validation has no target. Traefik rejects it before counting.
         if request.target.is_empty() {

@@ -183,10 +183,16 @@ impl MetricsRecorder {
         }
     }
 
-    /// Counts a locally generated response of an entry point. `reason` must have low cardinality: a
-    /// fixed word or a name from the configuration.
-    pub fn record_reason(&mut self, entry_point: &Arc<str>, reason: &str) {
-        let index = self.find_or_insert(Scope::EntryPoint, entry_point, None);
+    /// Counts a locally generated response of an entry point. If a middleware made it, the series
+    /// ends with that middleware.
+    pub fn record_reason(
+        &mut self,
+        entry_point: &Arc<str>,
+        reason: &'static str,
+        middleware: Option<&Arc<str>>,
+    ) {
+        let scope = if middleware.is_some() { Scope::Middleware } else { Scope::EntryPoint };
+        let index = self.find_or_insert(scope, entry_point, middleware);
         let reasons = &self.objects[index].reasons;
         let mut found = reasons.iter().position(|(known, _)| &**known == reason);
         if found.is_none() {
@@ -387,7 +393,8 @@ impl MetricsRecorder {
         let Self { by_name, objects, free_slots, series_count, header_series_count, .. } = self;
         by_name.retain(|_, index| {
             let known = &objects[*index];
-            if !known.identity.is_retired() {
+            // The registry never learns of an object whose series were all dropped at the limit.
+            if !known.identity.is_retired() && known.series_count() > 0 {
                 return true;
             }
             *series_count = series_count.saturating_sub(known.series_count());

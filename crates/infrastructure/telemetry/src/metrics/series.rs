@@ -14,6 +14,8 @@ use crate::metrics::counter::LocalCounter;
 pub(super) enum Scope {
     /// `primary_name` is the entry point.
     EntryPoint,
+    /// `primary_name` is the entry point, `secondary_name` a middleware that responded there.
+    Middleware,
     /// `primary_name` is the router, `secondary_name` its service.
     Router,
     /// `primary_name` is the service.
@@ -88,6 +90,13 @@ impl SeriesIdentity {
         let (first, second) = (Arc::clone(&self.primary_name), Arc::clone(&self.secondary_name));
         match self.scope {
             Scope::EntryPoint => vec![SeriesOwner::EntryPoint(first)],
+            // Built-in stages, such as `fastcgi@internal`, are in no configuration.
+            Scope::Middleware if second.ends_with("@internal") => {
+                vec![SeriesOwner::EntryPoint(first)]
+            }
+            Scope::Middleware => {
+                vec![SeriesOwner::EntryPoint(first), SeriesOwner::Middleware(second)]
+            }
             // A parent router's service is a placeholder that never exists.
             Scope::Router if second.strip_suffix("-muxer") == Some(&*first) => {
                 vec![SeriesOwner::Router(first)]
@@ -174,6 +183,7 @@ impl PackedLabels {
 pub enum SeriesOwner {
     EntryPoint(Arc<str>),
     Router(Arc<str>),
+    Middleware(Arc<str>),
     Service(Arc<str>),
     /// A service's server, by its URL.
     Server(Arc<str>, Arc<str>),

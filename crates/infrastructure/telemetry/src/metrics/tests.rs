@@ -100,7 +100,7 @@ fn metrics_are_summed_across_workers() {
         recorder.record_router(&"r@file".into(), &"s@file".into(), &turn(&headers));
         recorder.record_server(&"s@file".into(), &"http://me:secret@a".into(), &turn(&headers));
         recorder.record_retries(&"s@file".into(), 2);
-        recorder.record_reason(&"web".into(), "no_healthy_server");
+        recorder.record_reason(&"web".into(), "no_healthy_server", None);
     }
     let page = read(&registry, &reader);
     let labels = [("router", "r@file"), ("service", "s@file")];
@@ -239,6 +239,40 @@ fn parent_router_series_is_kept_without_a_service() {
         let page = read(&registry, &reader);
         assert_eq!(page.sum("traefik_router_requests_total", &[]), f64::from(count));
     }
+}
+
+#[test]
+fn reason_series_ends_with_its_middleware_unless_that_is_built_in() {
+    let registry = MetricsRegistry::new(settings());
+    let reader = registry.register_reader();
+    let mut recorder = registry.new_recorder();
+    let names = ["kept@file", "removed@file", "fastcgi@internal"];
+    for name in names {
+        recorder.record_reason(&"web".into(), "middleware", Some(&name.into()));
+    }
+    let kept = SeriesOwner::Middleware("kept@file".into());
+    registry.set_live_owners(live(&[SeriesOwner::EntryPoint("web".into()), kept]));
+    for expected in [[1.0, 1.0, 1.0], [1.0, 0.0, 1.0]] {
+        let page = read(&registry, &reader);
+        let counts = names.map(|name| {
+            let labels = [("entrypoint", "web"), ("reason", &format!("middleware:{name}"))];
+            page.sum("ferrovia_entrypoint_reasons_total", &labels)
+        });
+        assert_eq!(counts, expected);
+    }
+}
+
+#[test]
+fn objects_over_the_series_limit_do_not_accumulate() {
+    let registry = MetricsRegistry::new(MetricsSettings { series_max: 1, ..settings() });
+    let headers = HeaderList::new();
+    let mut recorder = registry.new_recorder();
+    for number in 0..100 {
+        let service: Arc<str> = format!("s{number}@file").into();
+        registry.set_live_owners(live(&[SeriesOwner::Service(Arc::clone(&service))]));
+        recorder.record_service(&service, &turn(&headers));
+    }
+    assert_eq!(recorder.objects.len(), 2);
 }
 
 #[test]
