@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 
 pub(crate) use self::description::Description;
 use self::legacy_diffs::LegacyDiffs;
-use self::shared::SharedHistory;
+use self::shared::{Detail, SharedHistory};
 use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
 use crate::drafts::{changed_paths, redact_lines};
 use crate::error::EditorError;
@@ -127,8 +127,12 @@ impl EditHistory {
 
     /// Returns all changes, newest first.
     pub(crate) fn list(&self) -> Result<Vec<HistoryEntry>, EditorError> {
+        self.read_entries(Detail::Full)
+    }
+
+    fn read_entries(&self, detail: Detail) -> Result<Vec<HistoryEntry>, EditorError> {
         let mut entries = match &self.shared {
-            Some(shared) => shared.list(),
+            Some(shared) => shared.list(detail),
             None => self.local_entries()?,
         };
         entries.sort_by(|one, other| (other.number, &other.node).cmp(&(one.number, &one.node)));
@@ -147,9 +151,9 @@ impl EditHistory {
         Ok(entries)
     }
 
-    /// Returns the changes that await confirmation.
+    /// Returns the changes that await confirmation. They may lack their files and diffs.
     pub(crate) fn unconfirmed_entries(&self) -> Vec<HistoryEntry> {
-        let entries = self.list().unwrap_or_default().into_iter();
+        let entries = self.read_entries(Detail::Metadata).unwrap_or_default().into_iter();
         entries.filter(|entry| entry.keep_before.is_some()).collect()
     }
 
@@ -158,7 +162,7 @@ impl EditHistory {
         let number: Option<u64> = reference.parse().ok();
         let found = match (&self.shared, number) {
             (Some(shared), _) => {
-                let entries = shared.list().into_iter();
+                let entries = shared.list(Detail::Full).into_iter();
                 let found = entries.filter(|it| Some(it.number) == number || it.id == reference);
                 found.min_by_key(|entry| entry.node != shared.node_name())
             }
@@ -180,8 +184,9 @@ impl EditHistory {
         state: &ControlPlaneState,
     ) -> Result<HistoryEntry, EditorError> {
         let Description { headline, objects } = Description::new(state, replacements);
+        let last_number = self.read_entries(Detail::Metadata)?.first().map_or(0, |it| it.number);
         let mut entry = HistoryEntry {
-            number: self.list()?.first().map_or(0, |entry| entry.number).saturating_add(1),
+            number: last_number.saturating_add(1),
             time: unix_now(),
             summary,
             description: objects,
@@ -227,7 +232,7 @@ impl EditHistory {
 
     /// Evicts the oldest changes beyond `count_max`, except those that await an operator.
     pub(crate) fn truncate(&self, count_max: u32) -> Result<(), EditorError> {
-        let known = self.list()?;
+        let known = self.read_entries(Detail::Metadata)?;
         let kept = usize::try_from(count_max.max(1)).unwrap_or(usize::MAX);
         let evicted = known.iter().skip(kept).filter(|entry| entry.keep_before.is_none());
         if let Some(shared) = &self.shared {
@@ -279,7 +284,7 @@ impl EditHistory {
             let undone = ids.iter().find(|(number, _)| Some(*number) == entry.undoes);
             entry.undoes_id = undone.map(|(_, id)| id.clone()).unwrap_or_default();
         }
-        let known = shared.list();
+        let known = shared.list(Detail::Metadata);
         entries.retain(|entry| known.iter().all(|it| it.id != entry.id));
         self.runtime.block_on(await_writes(shared.add(&entries)))?;
         self.put(LAST_IMPORTED_KEY, last.into())

@@ -30,6 +30,7 @@ pub(crate) struct Replica {
 }
 
 /// A record in one allocation: its expiry, its key's length, its key, and the rest as JSON.
+#[derive(Clone)]
 pub(crate) struct Entry(Box<[u8]>);
 
 /// A position in a replica's change feed.

@@ -155,6 +155,14 @@ impl ReplicatedStore {
         })
     }
 
+    /// Like [`Self::list`], but decodes one record at a time. A JSON tree is several times larger
+    /// than its stored record.
+    pub fn scan(&self, prefix: &str) -> impl Iterator<Item = Record> + use<> {
+        let entries: Vec<Entry> =
+            self.with_replica(|replica| replica.entries_with_prefix(prefix).cloned().collect());
+        entries.into_iter().map(|entry| entry.decode())
+    }
+
     pub fn conflicts(&self) -> Vec<Conflict> {
         self.with_replica(|replica| {
             replica.conflicts().filter_map(|it| it.decode().conflict()).collect()

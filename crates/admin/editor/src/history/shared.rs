@@ -29,6 +29,14 @@ struct SharedEntry {
     entry: HistoryEntry,
 }
 
+/// How much of each entry a reader needs.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Detail {
+    Full,
+    /// Omits `files` and `lines`, which are most of the history. Never store such an entry.
+    Metadata,
+}
+
 impl SharedHistory {
     pub(super) fn new((store, repository): (ReplicatedStore, Arc<Repository>)) -> Self {
         Self { store, repository }
@@ -39,8 +47,8 @@ impl SharedHistory {
     }
 
     /// Returns the entries, without those whose edit is not committed.
-    pub(super) fn list(&self) -> Vec<HistoryEntry> {
-        let (mut entries, head) = (self.list_all(), self.repository.head().revision);
+    pub(super) fn list(&self, detail: Detail) -> Vec<HistoryEntry> {
+        let (mut entries, head) = (self.list_all(detail), self.repository.head().revision);
         entries.retain(|entry| entry.edit.as_ref().is_none_or(|edit| head.seen.contains(edit)));
         for entry in entries.iter_mut().filter(|entry| head.has_lost(&entry.id)) {
             (entry.is_lost, entry.keep_before) = (true, None);
@@ -48,10 +56,13 @@ impl SharedHistory {
         entries
     }
 
-    fn list_all(&self) -> Vec<HistoryEntry> {
+    fn list_all(&self, detail: Detail) -> Vec<HistoryEntry> {
         let mut entries: BTreeMap<String, HistoryEntry> = BTreeMap::new();
-        for record in self.store.list(ENTRIES_PREFIX) {
-            for SharedEntry { id, number, node, entry } in decode_items(&record) {
+        for record in self.store.scan(ENTRIES_PREFIX) {
+            for SharedEntry { id, number, node, mut entry } in decode_items(&record) {
+                if detail == Detail::Metadata {
+                    (entry.files, entry.lines) = Default::default();
+                }
                 // Of two copies, the one that is no longer awaiting confirmation is the later.
                 if entries.get(&id).is_none_or(|known| known.keep_before.is_some()) {
                     let key = record.key.clone();
@@ -64,7 +75,7 @@ impl SharedHistory {
 
     /// Starts adding entries.
     pub(super) fn add(&self, new: &[HistoryEntry]) -> Vec<PendingWrite> {
-        let existing = self.list_all();
+        let existing = self.list_all(Detail::Metadata);
         let used: BTreeSet<&str> = existing.iter().map(|entry| entry.key.as_str()).collect();
         let node = sha256_hex(self.node_name().as_bytes());
         let keys = (0_u64..).map(|slot| format!("{ENTRIES_PREFIX}{}/{slot}", &node[..16]));
@@ -97,7 +108,7 @@ impl SharedHistory {
     }
 
     pub(super) fn remove_where(&self, filter: impl Fn(&HistoryEntry) -> bool) -> Vec<PendingWrite> {
-        let entries = self.list_all().into_iter().filter(filter);
+        let entries = self.list_all(Detail::Metadata).into_iter().filter(filter);
         entries.map(|entry| replace_items(&self.store, &entry.key, vec![entry.id], None)).collect()
     }
 }
