@@ -36,6 +36,7 @@ impl<'a> Changes<'a> {
         self.deployment.await_containers()?;
         for node in nodes.iter() {
             visit_new_sites(node, generation)?;
+            visit_new_middleware(node)?;
             vanishing_clients::visit(node, round)?;
             rotate_access_log(node)?;
         }
@@ -81,6 +82,13 @@ fn visit_new_sites(node: &Node, generation: u64) -> Result<()> {
             return visit_new_sites(node, generation);
         }
     }
+    Ok(())
+}
+
+/// Gives the middleware of this generation its metric series.
+fn visit_new_middleware(node: &Node) -> Result<()> {
+    let response = site::get(node, "/moved", "")?;
+    ensure!(response.status == 302, "the redirect: {response:?}");
     Ok(())
 }
 

@@ -130,7 +130,13 @@ impl Deployment {
         http["services"]["chat"] = balancer(vec![format!("http://{websocket}")]);
         http["middlewares"]["cache"] = json!({"httpCache": {}});
         http["middlewares"]["compress"] = json!({"compress": {}});
+        let redirect = format!("redirect{generation}");
+        http["middlewares"][&redirect] = json!({"redirectScheme": {"scheme": "https"}});
         let routers = &mut http["routers"];
+        routers["moved"] = json!({
+            "rule": "PathPrefix(`/moved`)", "entryPoints": ["web"],
+            "service": "pool", "middlewares": [redirect],
+        });
         routers["pool"]["middlewares"] = json!(["compress", "cache"]);
         routers["api"]["rule"] = "PathPrefix(`/api`) || PathPrefix(`/dashboard`)".into();
         routers["intranet"] = configuration::intranet_router();
