@@ -104,6 +104,10 @@ impl TrafficHistory {
     pub(super) fn retain_servers<'a>(&mut self, current_urls: impl Fn(&str) -> HashSet<&'a str>) {
         for (service, servers) in &mut self.series_by_server {
             let urls = current_urls(service);
+            // A service with an error lists no servers, and is likely to get the same ones back.
+            if urls.is_empty() {
+                continue;
+            }
             servers
                 .retain(|url, series| urls.contains(&**url) || series.retained_request_count() > 0);
         }

@@ -286,6 +286,15 @@ fn replaced_server_is_evicted_after_a_minute_without_traffic() {
 }
 
 #[test]
+fn service_that_lists_no_servers_keeps_their_totals() {
+    let mut stage = Stage::new();
+    stage.send(sent(&names("r@file", "s@file")));
+    (0..31).for_each(|_| stage.end_step());
+    stage.traffic.retain_servers(|_| HashSet::new());
+    assert_eq!(stage.traffic.server_rates("s@file").len(), 1);
+}
+
+#[test]
 fn memory_is_bounded_with_thousands_of_routers() {
     let mut stage = Stage::new();
     let busy = names("busy@file", "s@file");

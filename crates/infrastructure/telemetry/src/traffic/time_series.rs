@@ -39,9 +39,9 @@ pub struct TrafficRates {
     pub total_requests: u64,
     /// Total since startup.
     pub total_errors: u64,
-    /// Body bytes sent to a server since startup.
+    /// Body bytes sent to a server since it joined its service.
     pub request_bytes: u64,
-    /// Body bytes received from a server since startup.
+    /// Body bytes received from a server since it joined its service.
     pub response_bytes: u64,
 }
 
