@@ -117,6 +117,8 @@ impl<'a> Labels<'a> {
                 reader.diagnostics.extend(check_unknown_label(label));
             } else if is_file_only(label.name) {
                 reader.warn(label, "unknown-key", "is not supported in labels and is ignored");
+            } else if is_leftover(&Vec::from_iter(label.name.split('.'))) {
+                reader.warn(label, "invalid-value", "has no router name and is ignored");
             } else {
                 reader.add_label(label, &DYNAMIC_SCHEMA);
             }
@@ -135,7 +137,7 @@ impl<'a> Labels<'a> {
         for label in self.labels.iter().filter(|label| !label.value.is_empty()) {
             let path = Vec::from_iter(label.name.split([separator, '[']));
             let lacks_name = match path[..] {
-                [_, _, option] => RESTRICTIONS.iter().any(|it| it.eq_ignore_ascii_case(option)),
+                [_, _, option] => is_restriction(option) && !is_leftover(&path),
                 [_, _, name, ..] => name.is_empty(),
                 _ => false,
             };
@@ -178,6 +180,16 @@ pub fn decode_keys<'a>(
     keys.check_stray_keys('/', &mut objects);
     objects.add_diagnostics(diagnostics);
     objects
+}
+
+/// Returns `true` for a key such as `http.routers.entrypoints`, which public Compose files have.
+// Traefik: takes the option for the name of one more router, and serves the others.
+fn is_leftover(path: &[&str]) -> bool {
+    matches!(path, [_, section, option] if section.eq_ignore_ascii_case("routers") && is_restriction(option))
+}
+
+fn is_restriction(option: &str) -> bool {
+    RESTRICTIONS.iter().any(|it| it.eq_ignore_ascii_case(option))
 }
 
 fn first_key(name: &str) -> &str {
