@@ -91,7 +91,7 @@ impl ExternalService {
     }
 
     /// If requests pass after a timeout, lets only one at a time wait for a frozen service. Not for
-    /// a service that inspects requests: an attacker could make it time out, and get around it.
+    /// a service that decides access: one client's slow calls would admit all others unchecked.
     pub(crate) fn with_skipping(self, is_optional: bool) -> Self {
         Self { is_optional, ..self }
     }

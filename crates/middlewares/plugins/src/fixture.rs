@@ -15,16 +15,22 @@ use http::header::{HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 
 /// A service with one answer: its status and its body. It is also what a middleware needs to reach it.
+/// It never responds to [`SILENT_PATH`].
 #[derive(Clone, Copy)]
 pub(crate) struct StubService(pub(crate) u16, pub(crate) &'static str);
+
+pub(crate) const SILENT_PATH: &str = "/192.0.2.99";
 
 impl SubrequestClient for StubService {
     fn call<'a>(
         &'a self,
         _service: &'a ServiceHandle,
         _connection: &'a Rc<ClientConnectionInfo>,
-        _request: Request,
+        request: Request,
     ) -> LocalFuture<'a, Result<Response, ProxyError>> {
+        if request.path() == SILENT_PATH {
+            return Box::pin(std::future::pending());
+        }
         ready(Ok(Response::with_body(StatusCode::from_u16(self.0).expect("a status"), self.1)))
     }
 

@@ -77,8 +77,7 @@ impl Geoblock {
                 ttl.map(Duration::from_secs).or(month),
                 context,
             )?;
-            let allows_on_timeout = it.ignore_api_timeout || it.ignore_api_failures;
-            GeoIpSource::Service(Box::new(service.with_skipping(allows_on_timeout)))
+            GeoIpSource::Service(Box::new(service))
         } else {
             GeoIpSource::File(geoip_database::load_and_watch(&it.database_file_path, context)?)
         };
@@ -260,6 +259,26 @@ mod tests {
         };
         check(&["198.51.100.1", "203.0.113.9", "173.245.48.7", "10.0.0.1"], "203.0.113.9");
         check(&["10.0.0.9", "10.0.0.1"], "10.0.0.1");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_lookups_of_one_address_admit_no_other_unchecked() {
+        let settings = settings::Geoblock {
+            api: "http://geo/{ip}".to_owned(),
+            countries: vec!["DE".to_owned()],
+            ignore_api_timeout: true,
+            ..settings::Geoblock::default()
+        };
+        let mut service = StubService(200, "KP");
+        let geoblock = Geoblock::new(&settings, &mut service).expect("settings");
+        let is_admitted = async |client: &str| {
+            let mut exchange = fixture::exchange(client, "/", &[], service);
+            matches!(geoblock.check_request(&mut exchange).await, MiddlewareFlow::Continue)
+        };
+        let slow_client = &fixture::SILENT_PATH[1..];
+        assert!(is_admitted(slow_client).await && is_admitted(slow_client).await);
+        let both = tokio::join!(is_admitted(slow_client), is_admitted("203.0.113.9"));
+        assert_eq!(both, (true, false));
     }
 
     #[tokio::test]

@@ -82,11 +82,6 @@ impl GeoIpService {
         })
     }
 
-    /// See [`ExternalService::with_skipping`].
-    pub(super) fn with_skipping(self, is_optional: bool) -> Self {
-        Self { service: self.service.with_skipping(is_optional), ..self }
-    }
-
     /// Returns the cached result for an address, and whether it is still fresh.
     fn cached_result(&self, address: IpAddr, now: u32) -> Option<(LookupResult, bool)> {
         let number = self.cache.country_by_ip.get(&address);
