@@ -18,7 +18,7 @@ use tokio::sync::SetOnce;
 
 use crate::address_lists::{
     AddressListRefresher, FIRST_ATTEMPT_TIMEOUT, find_missing_list, find_missing_tcp_list,
-    lists_in_use, serving_entry_points,
+    is_reachable, lists_in_use,
 };
 use crate::aggregate::INTERNAL_PROVIDER;
 use crate::evaluate::EvaluatedConfig;
@@ -113,9 +113,7 @@ fn find_blocking_list(
     let mut list = None;
     for router in user_routers(&evaluated.runtime) {
         list = Some(match router.kind {
-            ConfigObjectKind::Router
-                if serving_entry_points(settings, evaluated, router.name).next().is_none() =>
-            {
+            ConfigObjectKind::Router if !is_reachable(settings, evaluated, router.name) => {
                 continue;
             }
             ConfigObjectKind::Router => find_missing_list(settings, evaluated, router.name)?,

@@ -1,50 +1,117 @@
 //! Finds the routers that serve no one for lack of an address list. Readiness, `ferrovia reload`
 //! and the status of sites share this verdict.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::static_config::{EntryPoint, StaticConfiguration};
 use exchange::{AddressLists, Stage};
+use routing::compile::RouterInfo;
+use routing::index::IndexedRouter;
 use routing::{RouteTarget, provider_of, qualify};
 
 use crate::evaluate::EvaluatedConfig;
 
-/// Returns the list whose absence closes an HTTP router on all entry points that do not redirect.
+/// One way for requests to reach an HTTP router.
+#[derive(Clone)]
+struct RouterPath<'a> {
+    entry_point: &'a str,
+    /// The router's ancestors, outermost first, and then the router.
+    routers: Vec<&'a IndexedRouter>,
+}
+
+/// Returns the list whose absence closes an HTTP router on all entry points that do not redirect,
+/// and below all of its parents.
 pub(crate) fn find_missing_list(
     settings: &StaticConfiguration,
     evaluated: &EvaluatedConfig,
     router: &str,
 ) -> Option<String> {
-    let lists = serving_entry_points(settings, evaluated, router).map(|entry_point| {
-        let routes = evaluated.compiled.snapshot.entry_points.get(entry_point)?;
-        let indexed = routes.https.router(router).or_else(|| routes.http.router(router))?;
-        let (rule, route) = (&indexed.rule, &indexed.route);
-        let of_service = match &route.target {
-            RouteTarget::Service(service) => &service.stages[..],
-            RouteTarget::Children(_) => &[],
-        };
-        let stages = route.stages.iter().chain(of_service).filter(|it| it.checks_address());
-        if stages.clone().next().is_none() && !rule.requires_address() {
-            return None;
-        }
-        let of_stages = || stages.into_iter().find_map(|stage| closes_stage(evaluated, stage));
-        settings.entry_points.get(&**entry_point).and_then(hides_clients).or_else(of_stages)
+    let paths = serving_paths(settings, evaluated, router);
+    let lists = paths.iter().map(|path| {
+        path.routers.iter().find_map(|it| closes_router(settings, evaluated, path.entry_point, it))
     });
     lists.collect::<Option<Vec<_>>>()?.pop()
 }
 
-/// Returns the entry points of an HTTP router that do not redirect all requests.
-pub(crate) fn serving_entry_points<'a>(
-    settings: &'a StaticConfiguration,
+/// Returns `true` if an entry point that does not redirect all requests leads to an HTTP router.
+pub(crate) fn is_reachable(
+    settings: &StaticConfiguration,
+    evaluated: &EvaluatedConfig,
+    router: &str,
+) -> bool {
+    !serving_paths(settings, evaluated, router).is_empty()
+}
+
+/// Descends through the compiled routers, because `parentRefs` may have cycles and broken parents.
+fn serving_paths<'a>(
+    settings: &StaticConfiguration,
     evaluated: &'a EvaluatedConfig,
     router: &str,
-) -> impl Iterator<Item = &'a Arc<str>> + use<'a> {
-    let all =
-        evaluated.runtime.routers.get(router).into_iter().flat_map(|it| it.entry_points.iter());
-    all.filter(|name| {
-        settings.entry_points.get(&***name).is_none_or(|it| it.http.redirections.is_none())
-    })
+) -> Vec<RouterPath<'a>> {
+    let lineage = with_ancestors(evaluated, router);
+    let mut pending = Vec::new();
+    for (name, info) in &lineage {
+        for entry_point in info.entry_points.iter().filter(|it| !only_redirects(settings, it)) {
+            let routes = evaluated.compiled.snapshot.entry_points.get(entry_point);
+            let root = routes.and_then(|it| it.https.router(name).or_else(|| it.http.router(name)));
+            pending.extend(root.map(|root| RouterPath { entry_point, routers: vec![root] }));
+        }
+    }
+    let mut paths = Vec::new();
+    while let Some(path) = pending.pop() {
+        let Some(route) = path.routers.last().map(|last| &last.route) else { continue };
+        if *route.name == *router {
+            paths.push(path);
+        } else if let RouteTarget::Children(children) = &route.target {
+            for child in lineage.keys().filter_map(|name| children.router(name)) {
+                let mut longer = path.clone();
+                longer.routers.push(child);
+                pending.push(longer);
+            }
+        }
+    }
+    paths
+}
+
+fn with_ancestors<'a>(
+    evaluated: &'a EvaluatedConfig,
+    router: &str,
+) -> BTreeMap<String, &'a RouterInfo> {
+    let mut found = BTreeMap::new();
+    let mut pending = vec![router.to_owned()];
+    while let Some(name) = pending.pop() {
+        if let Some(info) = evaluated.runtime.routers.get(&*name)
+            && !found.contains_key(&name)
+        {
+            let parents = info.router.parent_refs.iter();
+            pending.extend(parents.map(|parent| qualify(parent, &name).into_owned()));
+            found.insert(name, info);
+        }
+    }
+    found
+}
+
+fn only_redirects(settings: &StaticConfiguration, entry_point: &str) -> bool {
+    settings.entry_points.get(entry_point).is_some_and(|it| it.http.redirections.is_some())
+}
+
+/// Returns the list whose absence closes one router on an entry point, whatever its parents do.
+fn closes_router(
+    settings: &StaticConfiguration,
+    evaluated: &EvaluatedConfig,
+    entry_point: &str,
+    IndexedRouter { rule, route, .. }: &IndexedRouter,
+) -> Option<String> {
+    let of_service = match &route.target {
+        RouteTarget::Service(service) => &service.stages[..],
+        RouteTarget::Children(_) => &[],
+    };
+    let stages = route.stages.iter().chain(of_service).filter(|it| it.checks_address());
+    if stages.clone().next().is_none() && !rule.requires_address() {
+        return None;
+    }
+    let of_stages = || stages.into_iter().find_map(|stage| closes_stage(evaluated, stage));
+    settings.entry_points.get(entry_point).and_then(hides_clients).or_else(of_stages)
 }
 
 /// Returns the list whose absence leaves an allowlist of a TCP router without any entry.

@@ -27,7 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::closed_routers::{
-    find_missing_list, find_missing_tcp_list, lists_in_use, serving_entry_points,
+    find_missing_list, find_missing_tcp_list, is_reachable, lists_in_use,
 };
 pub(crate) use self::references::find_undefined;
 use self::source::{Definitions, Source};
