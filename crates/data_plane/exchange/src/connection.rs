@@ -41,7 +41,8 @@ pub struct ClientConnectionInfo {
 
 /// The proxies that the operator has named as trusted.
 pub trait OwnProxies: std::fmt::Debug {
-    fn includes(&self, address: IpAddr) -> bool;
+    /// Returns the narrowest trusted range that contains an address.
+    fn narrowest_range(&self, address: IpAddr) -> Option<util::IpRange>;
 }
 
 /// Describes a connection's TLS session.

@@ -202,16 +202,17 @@ impl ForwardedSettings {
 
 /// `insecure` and `0.0.0.0/0` trust every peer, but name no proxy.
 impl OwnProxies for EntryPointSettings {
-    fn includes(&self, address: IpAddr) -> bool {
-        let names = |networks: &[IpRange], lists: &AddressLists| {
-            networks.iter().any(|network| network.prefix_len() > 0 && network.contains(address))
-                || lists.contains(address)
-        };
+    fn narrowest_range(&self, address: IpAddr) -> Option<IpRange> {
         let HttpSettings { forwarded, client_address, .. } = &self.http;
         let others = client_address.iter().map(|it| &it.trusted_ips);
-        let mut others = others.chain(self.proxy_protocol.iter().map(|it| &it.trusted_ips));
-        names(&forwarded.trusted_ips, &forwarded.trusted_lists)
-            || others.any(|trusted| names(&trusted.networks, &trusted.lists))
+        let others = others.chain(self.proxy_protocol.iter().map(|it| &it.trusted_ips));
+        let options = others.map(|trusted| (&trusted.networks[..], &trusted.lists));
+        let options = options.chain([(&forwarded.trusted_ips[..], &forwarded.trusted_lists)]);
+        let names_it = |network: &IpRange| network.prefix_len() > 0 && network.contains(address);
+        let ranges = options.flat_map(|(networks, lists)| {
+            networks.iter().copied().filter(names_it).chain(lists.narrowest_trusted(address))
+        });
+        ranges.max_by_key(IpRange::prefix_len)
     }
 }
 

@@ -120,6 +120,35 @@ fn denylist_skips_trusted_proxies_and_tests_all_other_hops() {
 }
 
 #[test]
+fn denylist_denies_a_client_that_it_names_more_narrowly_than_a_trusted_range() {
+    let entries = "127.0.0.0/8\n10.0.0.0/8\n10.0.5.6\n10.0.5.7\n10.0.5.128/25";
+    let directory = TempDir::with_files("list", &[("list.txt", entries)]);
+    let trusted = ["127.0.0.0/16", "10.0.5.0/24", "10.0.5.7"];
+    let settings = list(json!({"files": [directory.join("list.txt")]}));
+    let web = json!({"forwardedHeaders": {"trustedIPs": trusted}});
+    let proxy = ferrovia().web(web).settings(settings).routes(ROUTES).start();
+    // The health check of a load balancer.
+    proxy.wait_for_response("deny", OPEN);
+    let check = |hops: &str, expected: &str| {
+        let mut connection = proxy.connect();
+        let request = format!("GET / HTTP/1.1\r\nHost: deny\r\nX-Forwarded-For: {hops}\r\n\r\n");
+        connection.send(request.as_bytes());
+        let status = connection.read_response().expect("a response").status;
+        assert_eq!(status.to_string(), expected, "{hops}");
+    };
+    check("10.0.5.6", "403");
+    check("::ffff:10.0.5.6, 10.0.5.1", "403");
+    check("10.0.5.200", "403");
+    check("10.0.5.1", OPEN);
+    check("10.0.5.7", OPEN);
+    check("198.51.100.9, 10.0.5.6", OPEN);
+    directory.replace("list.txt", format!("{entries}\n127.0.0.1"));
+    proxy.wait_for_response("deny", "403");
+    check("unknown", "403");
+    check("198.51.100.9", OPEN);
+}
+
+#[test]
 fn failed_download_keeps_the_stored_entries_of_the_same_url() {
     let directory = TempDir::new("test");
     let mut pki = TestPki::new(&directory);
@@ -234,6 +263,30 @@ fn node_is_unready_while_a_missing_list_closes_its_only_site_and_never_again() {
     proxy.reload_with(list(json!({"files": ["other.txt"]})));
     proxy.wait_for_response("deny", "503");
     assert_eq!(ping(), "200");
+}
+
+#[test]
+fn child_routers_count_for_readiness_unless_they_or_their_parents_lack_a_list() {
+    let start = |parent: &str, child: &str| {
+        let routes = format!(
+            "http:
+  routers:
+    admin: {{rule: 'Host(`admin`)', middlewares: [deny], service: s}}
+    shop: {{rule: 'Host(`shop`)', middlewares: [{parent}]}}
+    api: {{rule: 'PathPrefix(`/api`)', parentRefs: [shop]}}
+    r: {{rule: 'Method(`GET`)', parentRefs: [api], middlewares: [{child}], service: s}}
+  middlewares: {{deny: {{denyip: {{sourceLists: [list]}}}}}}
+  services: {{s: {{answer: {{status: 200}}}}}}"
+        );
+        ferrovia().settings(list(json!({"files": ["list.txt"]}))).routes(&routes).start_listening()
+    };
+    let ping = |proxy: &RunningProxy| get(proxy.api(), "localhost", "/ping").0;
+    let proxy = start("", "");
+    eventually("it is ready", || ping(&proxy) == "200");
+    for proxy in [start("deny", ""), start("", "deny")] {
+        eventually("the cause is logged", || proxy.log().contains("no site to serve without"));
+        assert_eq!(ping(&proxy), "503");
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ use exchange::{
     parse_ignoring_port,
 };
 use http::StatusCode;
+use util::IpRange;
 
 use crate::client_ip::peer_ip;
 
@@ -31,16 +32,29 @@ impl Denyip {
     }
 
     /// Checks the peer address and all `X-Forwarded-For` entries. The entry point accepts that
-    /// header only from trusted proxies. Address lists skip those proxies, because published lists
-    /// contain the private ranges.
+    /// header only from trusted proxies.
     fn find_denied(&self, exchange: &Exchange) -> Option<IpAddr> {
         let named = exchange.request.headers.list_elements(X_FORWARDED_FOR);
-        let mut all = named.filter_map(parse_ignoring_port).chain([peer_ip(exchange)]);
-        let own_proxies = exchange.connection.own_proxies.as_deref();
-        all.find(|&address| {
+        let mut hops = named.filter_map(parse_ignoring_port).chain([peer_ip(exchange)]).peekable();
+        let first_hop = *hops.peek()?;
+        let reported_client = exchange.connection.proxy_ip.map(|_| peer_ip(exchange));
+        hops.find(|&address| {
+            let is_client = address == first_hop || Some(address) == reported_client;
             self.denied_ranges.contains(address)
-                || self.lists.denies(address) && !own_proxies.is_some_and(|it| it.includes(address))
+                || self.lists.denies(address) && !self.is_exempt(exchange, address, is_client)
         })
+    }
+
+    /// Address lists skip trusted proxies, because published lists contain the private ranges. A
+    /// client in a trusted range may be such a proxy's health check, so only an entry that singles
+    /// it out denies it.
+    fn is_exempt(&self, exchange: &Exchange, address: IpAddr, is_client: bool) -> bool {
+        let own_proxies = exchange.connection.own_proxies.as_deref();
+        let Some(trusted) = own_proxies.and_then(|it| it.narrowest_range(address)) else {
+            return false;
+        };
+        let is_narrower = |entry: IpRange| entry.prefix_len() > trusted.prefix_len();
+        !(is_client && self.lists.narrowest_denied(address).is_some_and(is_narrower))
     }
 }
 

@@ -70,7 +70,7 @@ fn parse_line(line: &str) -> Result<Option<IpRange>, &'static str> {
 }
 
 pub(super) fn encode(ranges: &SortedRanges) -> Vec<String> {
-    ranges.as_slice().iter().map(ToString::to_string).collect()
+    ranges.entries().map(ToString::to_string).collect()
 }
 
 pub(super) fn decode(entries: &[String]) -> Option<SortedRanges> {

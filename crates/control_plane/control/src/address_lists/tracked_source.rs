@@ -281,7 +281,7 @@ impl SourceState {
     }
 
     fn add_valid_lines(&mut self, mut ranges: Vec<IpRange>) {
-        ranges.extend(self.partial_entries.iter().flat_map(|it| it.ranges.as_slice()));
+        ranges.extend(self.partial_entries.iter().flat_map(|it| it.ranges.entries()));
         self.partial_entries =
             (!ranges.is_empty()).then(|| partial(loaded_now(SortedRanges::new(ranges))));
     }
