@@ -71,6 +71,13 @@ pub fn is_top_level_navigation(request: &Request) -> bool {
     is_navigation(request) && !is_frame
 }
 
+/// Returns `true` for a navigation that a service worker forwards in Chromium. Its headers are the
+/// same for a page and for a frame.
+pub fn may_be_frame(request: &Request) -> bool {
+    let has = |name, expected: &str| request.headers.get(name).is_some_and(|it| it == expected);
+    has(SEC_FETCH_MODE, "navigate") && has(SEC_FETCH_DEST, "empty")
+}
+
 /// Returns `true` if a browser would save the response or pass it to a page, and not display it.
 pub fn is_download_or_subresource(request: &Request) -> bool {
     let headers = &request.headers;

@@ -33,6 +33,8 @@ pub struct LoginAttempt {
     pub restart_count: u64,
     /// The return URL. Empty if it is too long for `state` and is stored in its own cookie.
     return_url: String,
+    /// Set if the attempt has `prompt=none`. Identifies the session that it is to confirm.
+    pub silent_for: Option<String>,
 }
 
 /// Longest return URL in `state`, whose size identity providers limit.
@@ -88,7 +90,8 @@ impl LoginAttempt {
         let id = random_id()?;
         let binding_mac = cipher
             .derive(derivation_context(BINDING_PURPOSE, domain), &derivation_input(browser, &id))?;
-        let mut attempt = Self { id, binding_mac, started_at: now, restart_count, return_url };
+        let mut attempt =
+            Self { id, binding_mac, started_at: now, restart_count, return_url, silent_for: None };
         let long = match attempt.return_url.len() {
             0..=INLINE_URL_BYTES_MAX => None,
             length if length <= RETURN_URL_BYTES_MAX => {
@@ -122,6 +125,10 @@ impl LoginAttempt {
             .put_u64(self.started_at)
             .put_u64(self.restart_count)
             .put_bytes(self.return_url.as_bytes());
+        // Older releases ignore trailing data.
+        if let Some(session) = &self.silent_for {
+            encoder.put_bytes(session.as_bytes());
+        }
         cipher.seal(derivation_context(STATE_PURPOSE, domain), encoder.finish())
     }
 
@@ -135,6 +142,7 @@ impl LoginAttempt {
             started_at: decoder.read_u64()?,
             restart_count: decoder.read_u64()?,
             return_url: decoder.read_string()?,
+            silent_for: decoder.read_string(),
         })
     }
 

@@ -7,12 +7,15 @@ use testkit::ports::ReservedPort;
 use testkit::running_proxy::RunningProxy;
 use testkit::wait::eventually_within;
 
-use super::browser::Browser;
+use super::browser::{Browser, field};
 use super::{Provider, server};
 use crate::binary::start_proxy;
 
 const EXPIRY: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// In Chromium, for a page or a frame.
+const FORWARDED_BY_SERVICE_WORKER: &str =
+    "Accept: text/html\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-Dest: empty\r\n";
 
 #[test]
 fn navigation_confirms_a_session_and_an_unconfirmed_one_ends() {
@@ -39,6 +42,30 @@ fn denied_confirmation_ends_the_session() {
     let (form, _) = site.browser.open_until(&site.url, "ann", &interaction);
     assert_eq!(site.browser.open(&format!("{form}/abort"), "ann").status, 403);
     assert_eq!(fetch(&mut site.browser, &site.url), 401);
+}
+
+#[test]
+fn navigation_that_may_be_a_frame_confirms_without_a_login_form() {
+    let Some(mut site) = Site::log_in() else { return };
+    site.wait_until_due();
+    // A frame does not send the cookies of a provider on another site.
+    let mut frame = site.browser.clone();
+    frame.cookies(&format!("{}/", site.provider.issuer())).clear();
+    for browser in [&mut frame, &mut site.browser] {
+        let redirect = browser.ask("GET", &site.url, "", FORWARDED_BY_SERVICE_WORKER);
+        let provider_url = field(&redirect, "Location").expect("a redirect");
+        assert!(provider_url.contains("&prompt=none"), "{provider_url}");
+        let (callback, _) = browser.open_until(provider_url, "bob", &site.url);
+        assert_eq!(field(&browser.get(&callback), "Location"), Some("/"));
+        let page = browser.ask("GET", &site.url, "", FORWARDED_BY_SERVICE_WORKER);
+        assert!(page.body.contains("ann@example.org"), "{page:?}");
+        assert!(!page.body.contains("postponed"), "{page:?}");
+    }
+    assert_eq!(site.browser.get(&site.url).status, 200, "it is confirmed");
+    assert_eq!(frame.get(&site.url).status, 302, "a page can still confirm it");
+    eventually_within("the end of the unconfirmed session", TIMEOUT, || {
+        fetch(&mut frame, &site.url) == 401
+    });
 }
 
 #[test]

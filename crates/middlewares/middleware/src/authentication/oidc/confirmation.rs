@@ -2,14 +2,19 @@
 //!
 //! Without a refresh token, only the browser can ask the identity provider whether an account is
 //! still valid. A page navigation repeats the login, which replaces the session.
+//!
+//! Identity providers refuse to show their login in a frame. A navigation that may be in one
+//! therefore asks with `prompt=none`. If that confirms nothing, a cookie postpones the next attempt.
 
-use auth::{UserSession, unix_now};
+use auth::{UserSession, hash_parts, unix_now};
 use exchange::{Exchange, Response, interstitial};
+use http::header::{COOKIE, HeaderValue};
 
 use super::endpoint_urls::RequestOrigin;
+use super::login::Prompt;
 use super::renewal::OUTAGE_GRACE_SECONDS;
 use super::settings::UnauthenticatedAction;
-use super::{Oidc, is_page_navigation};
+use super::{Oidc, is_page_navigation, short_hash};
 
 /// The state of a session, by the age of its last confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +48,13 @@ impl Oidc {
                 if is_optional || !self.can_confirm(exchange) || self.is_provider_down().await {
                     return Ok(true);
                 }
-                Err(self.start_login(exchange, origin, self.return_url(exchange, origin), 0).await)
+                let is_silent = interstitial::may_be_frame(&exchange.request);
+                if is_silent && !self.can_confirm_silently(exchange, origin, session) {
+                    return Ok(true);
+                }
+                let prompt = is_silent.then(|| Prompt::Silent(session_mark(session)));
+                let return_url = self.return_url(exchange, origin);
+                Err(self.start_login_with_prompt(exchange, origin, return_url, 0, prompt).await)
             }
             Confirmation::Overdue => Ok(self.is_provider_down().await),
             Confirmation::Expired => Ok(false),
@@ -92,6 +103,34 @@ impl Oidc {
         }
     }
 
+    /// Returns the `Set-Cookie` values that keep a browser from repeating a silent attempt for as
+    /// long as a login may take. Only a page can succeed where a frame lacks the provider's cookies.
+    pub(super) fn postpone_confirmation(
+        &self,
+        origin: &RequestOrigin,
+        session_mark: &str,
+    ) -> Vec<HeaderValue> {
+        let mut cookie = origin.cookie_settings(&self.sessions.postponement_cookie).into_owned();
+        cookie.max_age = self.settings.state_cookie.max_age;
+        cookie.set_cookie_headers(session_mark, 0, origin.is_https).unwrap_or_default()
+    }
+
+    /// The cookie needs no seal, because a client can avoid any confirmation with other headers.
+    fn can_confirm_silently(
+        &self,
+        exchange: &Exchange,
+        origin: &RequestOrigin,
+        session: &UserSession,
+    ) -> bool {
+        let requires_password = self.settings.auth_params.iter().any(|(name, value)| {
+            name == "prompt" && value.split(' ').any(|prompt| prompt == "login")
+        });
+        let cookies = Vec::from_iter(exchange.request.headers.get_all(COOKIE));
+        let cookie = origin.cookie_settings(&self.sessions.postponement_cookie);
+        let postponed = cookie.read_values(cookies.into_iter(), origin.is_https);
+        !requires_password && !postponed.contains(&session_mark(session))
+    }
+
     /// Frames do not count, because identity providers refuse to load in them.
     fn can_confirm(&self, exchange: &Exchange) -> bool {
         self.settings.unauthenticated_action != UnauthenticatedAction::Unauthorized
@@ -107,4 +146,15 @@ impl Oidc {
         self.log_token_error(&error.into());
         true
     }
+}
+
+/// Returns `true` if the `error` of a silent attempt says nothing about the account. Besides
+/// `login_required` and its siblings, providers without `prompt=none` return errors of their own.
+pub(super) fn is_inconclusive(error: &str) -> bool {
+    error != "access_denied"
+}
+
+/// Identifies a session without revealing its ID.
+fn session_mark(session: &UserSession) -> String {
+    short_hash(&hash_parts(&[session.id.as_bytes()]))
 }

@@ -10,13 +10,21 @@ use http::header::{COOKIE, HeaderValue, LOCATION, SET_COOKIE};
 use http::{Method, StatusCode};
 use util::html;
 
-use super::confirmation::Confirmation;
+use super::confirmation::{Confirmation, is_inconclusive};
 use super::endpoint_urls::{RequestOrigin, same_origin_path};
 use super::{Oidc, is_page_navigation};
 use crate::authentication::error_responses::{mark_uncacheable, service_unavailable};
 
 /// How often a login is restarted after a callback without the state cookie.
 const RESTARTS_MAX: u64 = 1;
+
+/// The `prompt` parameter of a login. It replaces that of `authParams`.
+pub(super) enum Prompt {
+    /// Forces interaction even for a logged-in user.
+    SelectAccount,
+    /// Forbids interaction. Holds the mark of the session to confirm.
+    Silent(String),
+}
 
 impl Oidc {
     /// Returns the URL to return to after login.
@@ -60,16 +68,20 @@ impl Oidc {
         self.start_login_with_prompt(exchange, origin, return_url, restart_count, None).await
     }
 
-    /// Like `start_login`, with a `prompt` parameter that forces interaction even for a logged-in
-    /// user.
+    /// Like `start_login`, with a `prompt` parameter.
     pub(super) async fn start_login_with_prompt(
         &self,
         exchange: &Exchange,
         origin: &RequestOrigin,
         return_url: String,
         restart_count: u64,
-        prompt: Option<&str>,
+        prompt: Option<Prompt>,
     ) -> Response {
+        let (prompt, silent_for) = match prompt {
+            None => (None, None),
+            Some(Prompt::SelectAccount) => (Some("select_account"), None),
+            Some(Prompt::Silent(session)) => (Some("none"), Some(session)),
+        };
         // Check availability first, or the user would see a browser error page.
         let metadata = match self.provider.revalidated_metadata().await {
             Ok(metadata) => metadata,
@@ -83,8 +95,9 @@ impl Oidc {
         let browser =
             self.read_browser_binding(exchange, origin).or_else(|| BrowserBinding::new(now));
         let begun = browser.and_then(|browser| {
-            let (attempt, long) =
+            let (mut attempt, long) =
                 LoginAttempt::new(cipher, scope, &browser, return_url, restart_count, now)?;
+            attempt.silent_for = silent_for;
             let state = attempt.seal(cipher, scope)?;
             let verifier = attempt.pkce_verifier(cipher, scope, &browser)?;
             let nonce = attempt.nonce(cipher, scope, &browser)?;
@@ -154,28 +167,26 @@ impl Oidc {
         let is_current = attempt.started_at.saturating_add(life) >= unix_now();
         let browser = self.read_browser_binding(exchange, origin).filter(|_| is_current);
         let (return_url, done) = self.take_return_url(exchange, origin, &attempt, browser.as_ref());
-        let Some(browser) = browser.filter(|it| attempt.is_bound_to(cipher, scope, it)) else {
+        let browser = browser.filter(|it| attempt.is_bound_to(cipher, scope, it));
+        let error = find_parameter(&query, "error");
+        if let Some(session) = &attempt.silent_for
+            && (browser.is_none() || error.as_deref().is_some_and(is_inconclusive))
+        {
+            let cookies = [done, self.postpone_confirmation(origin, session)].concat();
+            return self.return_with_session(&return_url, cookies);
+        }
+        let Some(browser) = browser else {
             return self
                 .handle_unbound_callback(exchange, origin, attempt.restart_count, return_url, done)
                 .await;
         };
-        if let Some(error) = find_parameter(&query, "error") {
+        if let Some(error) = error {
             if self.load_confirmation(exchange, origin).await == Confirmation::Current {
                 return redirect(&return_url, done);
             }
-            self.end_denied_session(exchange, origin, &error).await;
-            // Identity providers return this when the user logged in from another tab or waited too
-            // long, so start again.
-            if error == "temporarily_unavailable" && attempt.restart_count < RESTARTS_MAX {
-                return self
-                    .start_login(exchange, origin, return_url, attempt.restart_count + 1)
-                    .await;
-            }
-            let is_plain = error.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-            let error = if is_plain { error } else { "an error".to_owned() };
-            let text = format!("The identity provider returned {error}.");
-            let offer = self.switch_account_page(exchange, origin, "", &text, &return_url);
-            return offer.unwrap_or_else(|| error_page(StatusCode::FORBIDDEN, &text));
+            return self
+                .handle_provider_error(exchange, origin, &error, attempt.restart_count, return_url)
+                .await;
         }
         let secrets = attempt
             .pkce_verifier(cipher, scope, &browser)
@@ -233,10 +244,37 @@ impl Oidc {
             origin.cookie_settings(&self.settings.state_cookie).removal_headers(1, origin.is_https),
         );
         cookies.extend(done);
+        self.return_with_session(&return_url, cookies)
+    }
+
+    /// Returns from the callback in such a way that the browser sends its session cookie.
+    fn return_with_session(&self, return_url: &str, cookies: Vec<HeaderValue>) -> Response {
         match self.sessions.is_same_site_strict() {
-            true => meta_refresh_redirect(&return_url, cookies),
-            false => redirect(&return_url, cookies),
+            true => meta_refresh_redirect(return_url, cookies),
+            false => redirect(return_url, cookies),
         }
+    }
+
+    /// Handles a callback with an `error` parameter.
+    async fn handle_provider_error(
+        &self,
+        exchange: &Exchange,
+        origin: &RequestOrigin,
+        error: &str,
+        restart_count: u64,
+        return_url: String,
+    ) -> Response {
+        self.end_denied_session(exchange, origin, error).await;
+        // Identity providers return this when the user logged in from another tab or waited too
+        // long, so start again.
+        if error == "temporarily_unavailable" && restart_count < RESTARTS_MAX {
+            return self.start_login(exchange, origin, return_url, restart_count + 1).await;
+        }
+        let is_plain = error.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        let error = if is_plain { error } else { "an error" };
+        let text = format!("The identity provider returned {error}.");
+        let offer = self.switch_account_page(exchange, origin, "", &text, &return_url);
+        offer.unwrap_or_else(|| error_page(StatusCode::FORBIDDEN, &text))
     }
 
     /// Handles a callback without a matching state cookie: another browser started the login,

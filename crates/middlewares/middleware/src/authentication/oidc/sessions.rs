@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth::claims::{Claims, GROUPS};
-use auth::cookies::SameSite;
+use auth::cookies::{CookieSettings, SameSite};
 use auth::openid::{ACCESS_TOKEN_CLAIM, LogoutTokenClaims, OidcClientSettings, TokenSet};
 use auth::revocations::{self, FOREVER, Revocation, RevocationKey};
 use auth::{
@@ -26,6 +26,9 @@ use crate::authentication::token_source::remove_cookies;
 
 pub(super) struct SessionManager {
     pub(super) settings: SessionSettings,
+    /// Marks a session whose silent confirmation has failed. It has the attributes of the session
+    /// cookie: a browser that sent only the latter would be redirected in a loop.
+    pub(super) postponement_cookie: CookieSettings,
     pub(super) cipher: CookieCipher,
     requirements: Arc<SharedRequirements>,
     issuer: String,
@@ -87,7 +90,9 @@ impl SessionManager {
     ) -> Self {
         let store =
             settings.store.take().map(|(redis, prefix)| RedisSessionStore::new(redis, prefix));
+        let name = format!("{}-postponed", settings.cookie.name);
         Self {
+            postponement_cookie: CookieSettings { name, ..settings.cookie.clone() },
             cipher: CookieCipher::new(&settings.secret).with_owner(provider.fingerprint()),
             settings,
             requirements,
@@ -447,13 +452,10 @@ impl SessionManager {
     }
 
     /// Strips the session and state cookies before forwarding.
-    pub(super) fn strip_cookies(
-        &self,
-        exchange: &mut Exchange,
-        state_cookie: &auth::cookies::CookieSettings,
-    ) {
+    pub(super) fn strip_cookies(&self, exchange: &mut Exchange, state_cookie: &CookieSettings) {
         remove_cookies(exchange, |name| {
-            self.settings.cookie.matches_name(name) || state_cookie.matches_name(name)
+            let own = [&self.settings.cookie, &self.postponement_cookie, state_cookie];
+            own.iter().any(|cookie| cookie.matches_name(name))
         });
     }
 

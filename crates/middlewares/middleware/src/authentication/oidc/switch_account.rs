@@ -11,7 +11,7 @@ use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, LOCATION}
 use util::html;
 
 use super::endpoint_urls::RequestOrigin;
-use super::login::{error_page, redact_query, redirect};
+use super::login::{Prompt, error_page, redact_query, redirect};
 use super::{Oidc, is_page_navigation};
 use crate::authentication::error_responses::{forbidden, mark_uncacheable};
 
@@ -100,7 +100,7 @@ impl Oidc {
         {
             Some(response) => response,
             None => {
-                let prompt = Some("select_account");
+                let prompt = Some(Prompt::SelectAccount);
                 self.start_login_with_prompt(exchange, origin, return_url.to_owned(), 0, prompt)
                     .await
             }
