@@ -18,6 +18,7 @@ use crate::connection_limit::ConnectionSlot;
 use crate::listener::{EntryPoint, ListenerJob, SiteCheckJob};
 use crate::multiplexed::flood::AbuseCounters;
 use crate::observe::FailureLog;
+use crate::overload::policy::AbortOrder;
 use crate::overload::state::OverloadState;
 use crate::quic::socket_group::SocketJob;
 use crate::upstream::idle_list::IdleDirectory;
@@ -178,7 +179,7 @@ pub(crate) enum WorkerCommand {
     /// Close some idle client connections, to free file descriptors or memory.
     EvictIdle,
     /// Abort a share of the work of these services, to free memory.
-    AbortLargest(Vec<(Arc<ServiceLoad>, f64)>),
+    AbortLargest(Vec<(Arc<ServiceLoad>, AbortOrder)>),
     /// Reply with the oldest requests in flight.
     ListOldest(std::sync::mpsc::Sender<Vec<InFlightRequest>>),
     /// Abort all connections, including in-flight requests.

@@ -90,7 +90,7 @@ async fn run(
             WorkerCommand::Tick => worker.clock.resume(),
             WorkerCommand::Drain => worker.clock.wake_all(),
             WorkerCommand::EvictIdle => worker.clock.evict_idle(),
-            WorkerCommand::AbortLargest(shares) => in_flight::abort_largest(&worker.clock, &shares),
+            WorkerCommand::AbortLargest(orders) => in_flight::abort_largest(&worker.clock, &orders),
             WorkerCommand::ListOldest(reply) => {
                 let _ = reply.send(in_flight::oldest_requests(&worker.clock));
             }

@@ -167,6 +167,11 @@ impl RawClientConnection {
         }
     }
 
+    /// Waits for the first bytes of a response.
+    pub fn wait_for_response(&mut self) -> io::Result<()> {
+        self.reader.wait_for_data()?.then_some(()).ok_or(io::ErrorKind::UnexpectedEof.into())
+    }
+
     /// Returns `true` if the server has closed the idle connection.
     pub fn is_closed(&self) -> bool {
         let socket = self.reader.stream.socket();

@@ -100,6 +100,17 @@ impl Sites {
         (0..count).map(open).collect()
     }
 
+    /// Like [`Self::hold`], but each response has begun.
+    fn stream(&self, host: &str, count: usize) -> Vec<(RawClientConnection, TcpStream)> {
+        let mut streams = self.hold(host, count, 1);
+        for (client, upstream) in &mut streams {
+            let head = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: 1\n\n";
+            upstream.write_all(head).expect("a head");
+            client.wait_for_response().expect("a head");
+        }
+        streams
+    }
+
     fn limit_descriptors(&self, count: usize) {
         let arguments = [format!("--pid={}", self.proxy.id()), format!("--nofile={count}:")];
         assert!(Command::new("prlimit").args(arguments).status().expect("prlimit").success());
@@ -296,18 +307,35 @@ fn the_site_with_most_bytes_is_aborted_although_another_has_more_requests() {
 }
 
 #[test]
-fn idle_requests_stay_while_a_request_with_buffers_is_aborted() {
+fn idle_streams_stay_while_a_request_with_buffers_is_aborted() {
     if !is_linux() {
         return;
     }
     system::raise_open_file_limit();
     let sites = Sites::start(json!({"core": {"memoryLimit": "1Gi"}}), Value::Null);
-    let _idle = sites.hold("chat.test", 2000, 1);
+    let _idle = sites.stream("chat.test", 2000);
     let _large = sites.hold("chat.test", 1, 500_000);
     sites.proxy.reload_with(json!({"core": {"memoryLimit": "32Mi"}}));
     eventually("an abort", || sites.service_metric("requests_in_flight", "chat") <= 2000);
     assert_eq!(sites.metric("ferrovia_memory_pressure"), 6);
     assert_eq!(sites.metric(ABORTED), 1);
+}
+
+#[test]
+fn requests_without_a_response_are_aborted_once_refusals_have_not_helped() {
+    if !is_linux() {
+        return;
+    }
+    system::raise_open_file_limit();
+    let sites = Sites::start(json!({"core": {"memoryLimit": "1Gi"}}), Value::Null);
+    let _streams = sites.stream("chat.test", 100);
+    let mut hung = sites.hold("chat.test", 2000, 1);
+    sites.proxy.reload_with(json!({"core": {"memoryLimit": "32Mi"}}));
+    let (newest, _) = hung.last_mut().expect("a request");
+    assert_eq!(newest.read_response().expect("a response").status, 503);
+    assert!(sites.metric(ABORTED) > 0);
+    drop(hung);
+    eventually("the streams stay", || sites.service_metric("requests_in_flight", "chat") == 100);
 }
 
 #[test]

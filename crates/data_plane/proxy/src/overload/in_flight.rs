@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use foldhash::HashMap;
 use telemetry::saturation::{InFlightRequest, ServiceLoad, ServiceProtocol, ShedCause, WORK_BYTES};
 
+use super::policy::AbortOrder;
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
-use crate::work::record_shed;
+use crate::work::{Work, record_shed};
 
 type Group = Vec<(Instant, Rc<DeadlineTimer>)>;
 
@@ -31,20 +32,24 @@ pub(crate) fn oldest_requests(clock: &CoarseClock) -> Vec<InFlightRequest> {
 }
 
 /// Aborts work until a share of each service's bytes is freed. Of similar sizes, the newest has the
-/// least progress to lose. Work that holds only its base stays, because it does not grow.
-pub(crate) fn abort_largest(clock: &CoarseClock, shares: &[(Arc<ServiceLoad>, f64)]) {
+/// least progress to lose.
+pub(crate) fn abort_largest(clock: &CoarseClock, orders: &[(Arc<ServiceLoad>, AbortOrder)]) {
     let mut groups: HashMap<_, Vec<_>> =
-        shares.iter().map(|(load, _)| (Arc::as_ptr(load), Vec::new())).collect();
+        orders.iter().map(|(load, _)| (Arc::as_ptr(load), Vec::new())).collect();
     clock.for_each_work(|timer, work| {
         if let Some(group) = groups.get_mut(&Arc::as_ptr(&work.load)) {
             group.push((work.memory_bytes(), Rc::clone(work), Rc::clone(timer)));
         }
     });
-    for (load, share) in shares {
+    for (load, order) in orders {
         let mut group = groups.remove(&Arc::as_ptr(load)).unwrap_or_default();
         group.sort_unstable_by_key(|(bytes, work, _)| Reverse((bytes.ilog2(), work.started_at)));
-        let mut missing_bytes = share * group.iter().map(|(bytes, ..)| *bytes as f64).sum::<f64>();
-        for (bytes, work, timer) in group.into_iter().filter(|(bytes, ..)| *bytes > WORK_BYTES) {
+        let mut missing_bytes =
+            order.share * group.iter().map(|(bytes, ..)| *bytes as f64).sum::<f64>();
+        group.retain(|(bytes, work, _)| {
+            order.takes_large && *bytes > WORK_BYTES || order.takes_waiting && awaits_response(work)
+        });
+        for (bytes, work, timer) in group {
             if missing_bytes <= 0.0 {
                 break;
             }
@@ -53,12 +58,16 @@ pub(crate) fn abort_largest(clock: &CoarseClock, shares: &[(Arc<ServiceLoad>, f6
                 record_shed(load, ShedCause::AbortedForMemory);
             }
             // An expiry while the request waits would count as a timeout of its upstream.
-            match work.status.get().is_some() || load.protocol != ServiceProtocol::Http {
-                true => timer.abort(),
-                false => timer.interrupt(),
+            match awaits_response(&work) {
+                true => timer.interrupt(),
+                false => timer.abort(),
             }
         }
     }
+}
+
+fn awaits_response(work: &Work) -> bool {
+    work.load.protocol == ServiceProtocol::Http && work.status.get().is_none()
 }
 
 const LISTED_AGE_MIN: Duration = Duration::from_secs(1);

@@ -9,6 +9,6 @@ pub(crate) mod blame;
 mod descriptors;
 pub(crate) mod in_flight;
 pub(crate) mod monitor;
-mod policy;
+pub(crate) mod policy;
 mod report;
 pub(crate) mod state;

@@ -166,8 +166,8 @@ impl Monitor {
         for load in loads {
             let ceiling = decision.request_ceilings.get(&id_of(load));
             load.request_ceiling.store(ceiling.copied().unwrap_or(usize::MAX), Relaxed);
-            let share = decision.abort_shares.get(&id_of(load));
-            aborts.extend(share.map(|share| (Arc::clone(load), *share)));
+            let order = decision.abort_orders.get(&id_of(load));
+            aborts.extend(order.map(|order| (Arc::clone(load), *order)));
         }
         state.has_request_ceilings.store(!decision.request_ceilings.is_empty(), Relaxed);
         if !aborts.is_empty() {

@@ -40,14 +40,25 @@ pub(super) struct Decision {
     pub(super) pressure: MemoryPressure,
     /// By service, the number of requests in flight at which it is refused.
     pub(super) request_ceilings: HashMap<usize, usize>,
-    /// By service, the share of its bytes to free now.
-    pub(super) abort_shares: HashMap<usize, f64>,
+    /// By service.
+    pub(super) abort_orders: HashMap<usize, AbortOrder>,
     pub(super) connection_ceiling: Option<usize>,
     pub(super) bounds_sockets: bool,
     pub(super) resting_bytes: u64,
     /// How much more memory can be used before refusals, and before aborts.
     pub(super) bytes_until_refusal: u64,
     pub(super) bytes_until_abort: u64,
+}
+
+/// What a service must give up now.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AbortOrder {
+    /// The share of its bytes to free.
+    pub(super) share: f64,
+    /// Whether work that holds more than its base may go. An idle WebSocket does not grow.
+    pub(super) takes_large: bool,
+    /// Whether requests without a response may go. They pile up at a hung upstream.
+    pub(super) takes_waiting: bool,
 }
 
 #[derive(Default)]
@@ -74,6 +85,8 @@ struct ServiceState {
     holding: Holding,
     /// It counts requests, because they take their memory only some time after their admission.
     ceiling: Option<f64>,
+    /// Whether it had a ceiling before this sample, and before a running reload.
+    was_refused: bool,
 }
 
 /// The free bytes at which each measure begins.
@@ -83,6 +96,8 @@ struct Marks {
     first_refusal: u64,
     pause: u64,
     abort: u64,
+    /// `abort`, without what a running reload may borrow.
+    abort_at_rest: u64,
 }
 
 impl Decision {
@@ -118,7 +133,13 @@ impl MemoryPolicy {
         let uncounted_gain = self.uncounted_bytes - self.uncounted_bytes_before;
         let blame = Blame::new(holdings, free_bytes, lost_bytes, uncounted_gain);
         self.move_ceilings(&sample, &marks, room / SMALL_SERVICE_DIVISOR, &blame);
-        let abort_shares = self.plan_aborts(&sample, traffic_bytes, &marks, &blame);
+        let mut abort_orders = self.plan_aborts(&sample, traffic_bytes, &marks, &blame);
+        if self.reload.is_some()
+            && free_bytes < marks.abort_at_rest
+            && traffic_bytes >= USEFUL_BYTES
+        {
+            self.make_way_for_reload(&mut abort_orders);
+        }
         self.connection_ceiling = (free_bytes < marks.pause)
             .then(|| self.connection_ceiling.unwrap_or(sample.connections + SPARE_CONNECTIONS));
         let request_ceilings = self.services.iter().filter_map(|(id, service)| {
@@ -127,7 +148,7 @@ impl MemoryPolicy {
         Decision {
             pressure,
             request_ceilings: request_ceilings.collect(),
-            abort_shares,
+            abort_orders,
             connection_ceiling: self.connection_ceiling,
             bounds_sockets: pressure > MemoryPressure::None
                 && sample.socket_bytes > room / SOCKETS_DIVISOR,
@@ -181,6 +202,7 @@ impl MemoryPolicy {
             first_refusal: lowered(refusal),
             pause: lowered(room / PAUSE_DIVISOR),
             abort: lowered(abort),
+            abort_at_rest: abort,
         }
     }
 
@@ -191,6 +213,8 @@ impl MemoryPolicy {
         let previous = std::mem::take(&mut self.services);
         for &ServiceSample { id, in_flight, bytes } in samples {
             let mut service = previous.get(&id).copied().unwrap_or_default();
+            service.was_refused =
+                service.ceiling.is_some() && (service.was_refused || self.reload.is_none());
             if service.ceiling.is_none() {
                 // Only a refused service keeps its blame when it shrinks.
                 service.holding.gained = 0;
@@ -236,7 +260,7 @@ impl MemoryPolicy {
         traffic_bytes: u64,
         marks: &Marks,
         blame: &Blame,
-    ) -> HashMap<usize, f64> {
+    ) -> HashMap<usize, AbortOrder> {
         let free_bytes = sample.memory.free_bytes;
         self.last_abort.take_if(|_| free_bytes > marks.pause);
         let deficit = marks.abort.saturating_sub(free_bytes);
@@ -263,7 +287,21 @@ impl MemoryPolicy {
         let held: u64 = victims().map(|(_, service)| service.holding.held).sum();
         let urgency = if is_growing { depth.powi(URGENCY_EXPONENT) } else { 0.0 };
         let share = ((deficit + slack) as f64 / held as f64).clamp(urgency, 1.0);
-        victims().map(|(id, _)| (*id, share)).collect()
+        let order = |service: &ServiceState| AbortOrder {
+            share,
+            takes_large: true,
+            takes_waiting: service.was_refused,
+        };
+        victims().map(|(id, service)| (*id, order(service))).collect()
+    }
+
+    /// Aborts the waiting requests of refused services. A reload takes the rest of the memory
+    /// faster than aborts return it, so they all go at once, and before any other work.
+    fn make_way_for_reload(&self, orders: &mut HashMap<usize, AbortOrder>) {
+        for (id, _) in self.services.iter().filter(|(_, service)| service.was_refused) {
+            let all_waiting = AbortOrder { share: 1.0, takes_large: false, takes_waiting: true };
+            orders.entry(*id).or_insert(all_waiting);
+        }
     }
 }
 

@@ -12,6 +12,8 @@ const FILES: usize = 1;
 struct Site {
     in_flight: usize,
     request_bytes: u64,
+    /// Whether its requests get no response.
+    is_hung: bool,
     /// The requests that have not taken their memory yet. A share of them does in each step.
     waiting: f64,
     waiting_share: f64,
@@ -85,8 +87,11 @@ impl Container {
             self.now += Duration::from_millis(10);
             let mut services = Vec::new();
             for (id, site) in self.sites.iter_mut().enumerate() {
-                let share = self.decision.abort_shares.get(&id);
-                let share = share.filter(|_| site.request_bytes > WORK_BYTES).unwrap_or(&0.0);
+                let order = self.decision.abort_orders.get(&id).filter(|order| {
+                    order.takes_large && site.request_bytes > WORK_BYTES
+                        || order.takes_waiting && site.is_hung
+                });
+                let share = order.map_or(0.0, |order| order.share);
                 let aborted = (site.in_flight as f64 * share).ceil() as usize;
                 let ceiling = self.decision.request_ceilings.get(&id).unwrap_or(&usize::MAX);
                 let admitted = ceiling.saturating_sub(site.in_flight).min(arrivals[id]);
@@ -120,7 +125,7 @@ impl Container {
     fn assert_unharmed(&self, id: usize) {
         assert_eq!((self.sites[id].refused, self.sites[id].aborted), (0, 0));
         assert!(!self.decision.request_ceilings.contains_key(&id));
-        assert!(!self.decision.abort_shares.contains_key(&id));
+        assert!(!self.decision.abort_orders.contains_key(&id));
     }
 }
 
@@ -303,6 +308,28 @@ fn a_reload_at_capacity_has_room_and_aborts_nothing() {
     container.run(300, [0, 1]);
     assert_eq!(container.sites[FILES].aborted, 0);
     assert_eq!(container.decision.connection_ceiling, None);
+}
+
+#[test]
+fn a_reload_aborts_waiting_requests_only_in_a_shortage_and_if_they_were_refused_before() {
+    let check = |arrivals, free_mib, expected| {
+        let mut container = Container::start(128, 40);
+        container.sites[CHAT].is_hung = true;
+        container.reload.parse_bytes_max = 30 * MIB;
+        container.run(400, [arrivals, 0]);
+        container.reload.running_bytes = Some(100 * MIB);
+        while container.resting_bytes + container.sites[CHAT].bytes() < (128 - free_mib) * MIB
+            && container.sites[CHAT].aborted == 0
+        {
+            container.resting_bytes += MIB;
+            container.run(2, [0, 0]);
+        }
+        assert_eq!(container.sites[CHAT].in_flight == 0, expected);
+    };
+    check(10, 10, false);
+    check(10, 4, true);
+    // Long polls within the capacity.
+    check(5, 2, false);
 }
 
 #[test]
