@@ -1,10 +1,12 @@
-//! Parses Docker's event stream.
+//! Reads and parses Docker's event stream.
 
 use std::collections::HashMap;
+use std::time::Instant;
 
 use clients::ResponseStream;
 use provider_api::ContainerEvent;
 use serde::Deserialize;
+use tokio::sync::mpsc::{self, Receiver};
 
 use super::container::Health;
 
@@ -13,6 +15,10 @@ use super::container::Health;
 pub(super) enum Event {
     /// A container received the signal with this number.
     Signal(String, usize),
+    /// A container received a signal that Podman does not name.
+    UnnamedSignal(String),
+    /// Podman sends this before it stops a container to restart it, and Docker afterward.
+    Restart(String),
     /// A step in the life of the container with this ID and name.
     Lifecycle(String, String, ContainerEvent),
     /// A container's health check has run.
@@ -23,14 +29,33 @@ pub(super) enum Event {
     Other,
 }
 
-/// Waits for an event. Returns `None` if Docker closed the stream, and never completes without a
-/// stream.
-pub(super) async fn next_event(
-    events: &mut Option<ResponseStream>,
-) -> Result<Option<Event>, clients::HttpRequestError> {
+/// Events with the times of their arrival. The queue closes with the stream.
+pub(super) type EventQueue = Receiver<(Event, Instant)>;
+
+/// Reads a stream in a task of its own. A busy daemon sends hundreds of events during one list,
+/// and the next list must come after all of them.
+pub(super) fn read_in_background(mut stream: ResponseStream) -> EventQueue {
+    let (sender, queue) = mpsc::channel(QUEUED_EVENTS_MAX);
+    tokio::spawn(async move {
+        loop {
+            let line = tokio::select! {
+                line = stream.next_line() => line,
+                () = sender.closed() => return,
+            };
+            let Ok(Some(line)) = line else { return };
+            let event = Event::parse(&line);
+            if event != Event::Other && sender.send((event, Instant::now())).await.is_err() {
+                return;
+            }
+        }
+    });
+    queue
+}
+
+/// Waits for an event. Returns `None` if the stream has ended, and never completes without a stream.
+pub(super) async fn next_event(events: &mut Option<EventQueue>) -> Option<(Event, Instant)> {
     let Some(events) = events else { return std::future::pending().await };
-    let line = events.next_line().await?;
-    Ok(line.map(|line| Event::parse(&line)))
+    events.recv().await
 }
 
 impl Event {
@@ -69,8 +94,9 @@ impl Event {
             ("network", "connect" | "disconnect") => Self::Changed,
             ("container", "kill") => match signal {
                 Some(signal) => Self::Signal(actor.id, signal),
-                None => Self::Other,
+                None => Self::UnnamedSignal(actor.id),
             },
+            ("container", "restart") => Self::Restart(actor.id),
             ("container", "create") => lifecycle(ContainerEvent::Created),
             ("container", "start" | "restore") => lifecycle(ContainerEvent::Started),
             ("container", "health_status") if !outcome.is_empty() => {
@@ -90,3 +116,6 @@ impl Event {
         }
     }
 }
+
+/// Further events wait in the connection.
+const QUEUED_EVENTS_MAX: usize = 4096;

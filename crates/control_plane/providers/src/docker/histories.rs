@@ -1,4 +1,10 @@
 //! Follows containers through their events, and passes a site's failure on to its next container.
+//!
+//! A list can show the end of a run before its events arrive, but it cannot tell a stop from a
+//! crash. So what it shows counts only until they do.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant, SystemTime};
@@ -11,13 +17,19 @@ use serde_json::Value;
 use super::container::Container;
 use super::daemon::DockerClient;
 
-/// By container ID.
 #[derive(Clone, Default)]
-pub(super) struct ContainerHistories(HashMap<String, TrackedContainer>);
+pub(super) struct ContainerHistories {
+    /// By container ID.
+    tracked: HashMap<String, TrackedContainer>,
+    /// Whether the event stream has been open since the last list.
+    expects_events: bool,
+}
 
 #[derive(Clone)]
 struct TrackedContainer {
     history: ContainerHistory,
+    /// The history by events alone, while only the list has shown the end of its run.
+    history_by_events: Option<ContainerHistory>,
     /// Its last entry in the list, once it or its predecessor has served a site.
     site: Option<Container>,
     was_healthy: bool,
@@ -37,31 +49,43 @@ pub(super) struct RemovedContainer {
 
 impl ContainerHistories {
     /// With `--rm`, a container can come and go between two lists. Its name finds its predecessor.
-    pub(super) fn record(&mut self, id: &str, name: &str, event: ContainerEvent) {
+    pub(super) fn record(&mut self, id: &str, name: &str, event: ContainerEvent, time: Instant) {
         let is_namesake = |tracked: &TrackedContainer| {
             tracked.removed_at.is_some()
                 && tracked.site.as_ref().is_some_and(|it| it.name() == name)
         };
         if matches!(event, ContainerEvent::Created | ContainerEvent::Started)
-            && !self.0.contains_key(id)
-            && let Some((_, predecessor)) = { self.0.extract_if(|_, it| is_namesake(it)).next() }
+            && !self.tracked.contains_key(id)
+            && let Some((_, predecessor)) =
+                { self.tracked.extract_if(|_, it| is_namesake(it)).next() }
         {
-            self.0.insert(
+            self.tracked.insert(
                 id.to_owned(),
                 TrackedContainer { was_healthy: false, has_restarted: false, ..predecessor },
             );
         }
-        if self.0.contains_key(id)
+        if self.tracked.contains_key(id)
             || !matches!(event, ContainerEvent::Created | ContainerEvent::CleanedUp)
         {
-            self.track(id).record(event);
+            self.track(id).record(event, time);
         }
+    }
+
+    /// Notes that events may have been lost. What the lists have shown is then final.
+    pub(super) fn record_gap(&mut self) {
+        self.expects_events = false;
+        self.tracked.values_mut().for_each(|tracked| tracked.history_by_events = None);
+    }
+
+    /// Returns `true` if no event has ended a container's run.
+    pub(super) fn awaits_exit(&self, id: &str) -> bool {
+        self.tracked.get(id).is_some_and(|it| it.history.is_running() || it.awaits_events())
     }
 
     /// Returns the next time at which a result may change without an event.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let now = Instant::now();
-        let deadlines = self.0.values().flat_map(|tracked| {
+        let deadlines = self.tracked.values().flat_map(|tracked| {
             let poll = tracked.polled_until.map(|end| end.min(now + POLL_INTERVAL));
             [tracked.history.deadline(), poll]
         });
@@ -73,8 +97,8 @@ impl ContainerHistories {
         let queries = async {
             for container in list.iter().filter(|it| it.may_have_start_error()) {
                 let is_known = |it: &TrackedContainer| it.precedes(container);
-                if !self.0.values().any(is_known)
-                    || self.0.get(&container.id).is_some_and(|it| it.history.has_crashed())
+                if !self.tracked.values().any(is_known)
+                    || self.tracked.get(&container.id).is_some_and(|it| it.history.has_crashed())
                 {
                     continue;
                 }
@@ -84,12 +108,14 @@ impl ContainerHistories {
                     Ok(details) => {
                         details["State"]["Error"].as_str().is_some_and(|it| !it.is_empty())
                     }
-                    Err(_) => self.0.get(&container.id).is_some_and(|it| it.has_been_polled()),
+                    Err(_) => {
+                        self.tracked.get(&container.id).is_some_and(|it| it.has_been_polled())
+                    }
                 };
                 let tracked = self.track(&container.id);
                 tracked.polled_until.get_or_insert_with(|| Instant::now() + POLL_PERIOD);
                 if has_error {
-                    tracked.record(ContainerEvent::FailedToStart);
+                    tracked.record(ContainerEvent::FailedToStart, Instant::now());
                 }
             }
         };
@@ -104,16 +130,17 @@ impl ContainerHistories {
         is_site: impl Fn(&Container) -> bool,
         has_events: bool,
     ) {
+        let expects_events = std::mem::replace(&mut self.expects_events, has_events);
         let listed: HashSet<_> = list.iter().map(|container| &container.id).collect();
-        for (_, tracked) in self.0.iter_mut().filter(|(id, _)| !listed.contains(id)) {
+        for (_, tracked) in self.tracked.iter_mut().filter(|(id, _)| !listed.contains(id)) {
             if tracked.removed_at.is_none() {
-                tracked.record(ContainerEvent::Removed);
+                tracked.infer(ContainerEvent::Removed, expects_events);
             }
         }
         for container in list {
-            if container.is_running() || self.0.contains_key(&container.id) {
-                self.track(&container.id).update(container, has_events);
-                if !self.0[&container.id].was_healthy && is_site(container) {
+            if container.is_running() || self.tracked.contains_key(&container.id) {
+                self.track(&container.id).update(container, has_events, expects_events);
+                if !self.tracked[&container.id].was_healthy && is_site(container) {
                     self.succeed(container);
                 }
             }
@@ -122,7 +149,7 @@ impl ContainerHistories {
     }
 
     pub(super) fn judge(&mut self, container: &Container) -> Option<(InstanceFailure, String)> {
-        match self.0.get_mut(&container.id) {
+        match self.tracked.get_mut(&container.id) {
             Some(tracked) if tracked.removed_at.is_some() => None,
             Some(tracked) => tracked.history.judge(container.phase(), Instant::now()),
             None => Some((InstanceFailure::Unconfirmed, "is not running".to_owned())),
@@ -136,14 +163,15 @@ impl ContainerHistories {
             let (_, predicate) = tracked.history.judge(ContainerPhase::Inactive, Instant::now())?;
             Some(RemovedContainer { container: tracked.site.clone()?, predicate, removed_at })
         };
-        let mut failures = Vec::from_iter(self.0.values_mut().filter_map(failure));
+        let mut failures = Vec::from_iter(self.tracked.values_mut().filter_map(failure));
         failures.sort_by_key(|failure| failure.removed_at);
         failures
     }
 
     fn track(&mut self, id: &str) -> &mut TrackedContainer {
-        self.0.entry(id.to_owned()).or_insert_with(|| TrackedContainer {
+        self.tracked.entry(id.to_owned()).or_insert_with(|| TrackedContainer {
             history: ContainerHistory::new(Instant::now()),
+            history_by_events: None,
             site: None,
             was_healthy: false,
             has_restarted: false,
@@ -154,15 +182,19 @@ impl ContainerHistories {
 
     /// Lets a container that has not been healthy yet replace those of its site that have ended.
     fn succeed(&mut self, container: &Container) {
-        let Some(mut own) = self.0.remove(&container.id) else { return };
+        let Some(mut own) = self.tracked.remove(&container.id) else { return };
         let now = Instant::now();
         own.was_healthy = container.phase() == ContainerPhase::Serving;
         let mut has_served = own.was_healthy;
-        self.0.retain(|_, other| {
+        self.tracked.retain(|_, other| {
             if other.history.is_running() || !other.precedes(container) {
                 return true;
             }
             has_served = true;
+            if other.awaits_events() && !own.was_healthy {
+                // Its failure may yet turn out to be a stop.
+                return true;
+            }
             if other.removed_at.is_some() || other.history.is_stopped() {
                 own.history.inherit(&other.history, now);
             } else if own.was_healthy
@@ -175,32 +207,61 @@ impl ContainerHistories {
         if has_served {
             own.site = Some(container.clone());
         }
-        self.0.insert(container.id.clone(), own);
+        self.tracked.insert(container.id.clone(), own);
     }
 
     fn evict(&mut self, listed: &HashSet<&String>) {
-        let removed = self.0.iter().filter(|(id, it)| it.site.is_some() && !listed.contains(id));
+        let removed =
+            self.tracked.iter().filter(|(id, it)| it.site.is_some() && !listed.contains(id));
         let mut times = Vec::from_iter(removed.filter_map(|(_, it)| it.removed_at));
         times.sort_unstable();
         let excess = times.iter().rev().nth(REMOVED_MAX).copied();
         let cutoff = excess.max(SystemTime::now().checked_sub(FailedInstance::GONE_TTL));
-        self.0.retain(|id, it| listed.contains(id) || it.site.is_some() && it.removed_at > cutoff);
+        self.tracked
+            .retain(|id, it| listed.contains(id) || it.site.is_some() && it.removed_at > cutoff);
     }
 }
 
 impl TrackedContainer {
-    fn record(&mut self, event: ContainerEvent) {
+    /// Records an event. One about the end of the run replaces what the list has suggested.
+    fn record(&mut self, event: ContainerEvent, time: Instant) {
+        use ContainerEvent::{Exited, OutOfMemory, StopRequested};
+        let explains_end = matches!(event, StopRequested | OutOfMemory | Exited(_));
+        let Some(history) = self.history_by_events.take().filter(|_| explains_end) else {
+            return self.apply(event, time);
+        };
+        self.history = history;
+        let was_removed = self.removed_at.take().is_some();
+        self.apply(event, time);
+        if was_removed && !self.history.is_running() {
+            self.apply(ContainerEvent::Removed, time);
+        }
+    }
+
+    /// Records what a list shows.
+    fn infer(&mut self, event: ContainerEvent, expects_events: bool) {
+        if expects_events && self.history.is_running() {
+            self.history_by_events = Some(self.history.clone());
+        }
+        self.apply(event, Instant::now());
+    }
+
+    fn awaits_events(&self) -> bool {
+        self.history_by_events.is_some()
+    }
+
+    fn apply(&mut self, event: ContainerEvent, time: Instant) {
         self.has_restarted |= event == ContainerEvent::Started
             && self.history.has_crashed()
             && self.removed_at.is_none();
         // `rm -f` between two runs sends no signal.
         if event == ContainerEvent::Removed && self.has_restarted {
-            self.history.record(ContainerEvent::StopRequested, Instant::now());
+            self.history.record(ContainerEvent::StopRequested, time);
         }
         // The list shows a removal when it begins. Its event may come much later.
         let is_known = event == ContainerEvent::Removed && self.removed_at.is_some();
         if !(is_known && self.history.has_crashed()) {
-            self.history.record(event, Instant::now());
+            self.history.record(event, time);
         }
         match event {
             ContainerEvent::Removed => self.removed_at = Some(SystemTime::now()),
@@ -209,18 +270,18 @@ impl TrackedContainer {
         }
     }
 
-    fn update(&mut self, container: &Container, has_events: bool) {
+    fn update(&mut self, container: &Container, has_events: bool, expects_events: bool) {
         if let Some(site) = self.site.as_mut().filter(|site| *site != container) {
             // A successor is listed for the first time.
             self.removed_at.take_if(|_| site.id != container.id);
             site.clone_from(container);
         }
         if container.is_being_removed() && self.removed_at.is_none() {
-            self.record(ContainerEvent::Removed);
+            self.infer(ContainerEvent::Removed, expects_events);
         }
         // Events get lost while the daemon is unreachable. No stop event means no stop.
         if let Some(code) = container.status.exit_code.filter(|_| self.history.is_running()) {
-            self.record(ContainerEvent::Exited(if has_events { code } else { 0 }));
+            self.infer(ContainerEvent::Exited(if has_events { code } else { 0 }), expects_events);
         }
     }
 

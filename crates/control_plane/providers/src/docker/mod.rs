@@ -15,6 +15,7 @@ mod histories;
 mod hostname_limit;
 pub(crate) mod hosts;
 mod podman_inspect;
+mod podman_stops;
 mod published_ports;
 mod skipped_containers;
 mod stop_signals;
@@ -25,7 +26,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clients::ResponseStream;
 use config::decode_dynamic::DecodedConfig;
 use config::dynamic::Configuration;
 use config::labels::Labels;
@@ -37,6 +37,7 @@ use provider_api::{
 };
 use serde::Deserialize;
 use template::TemplateData;
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::Instant;
 
 use self::container::Container;
@@ -44,10 +45,11 @@ use self::container_address::{
     ContainerAddress, LocalNetworks, Server, SystemNetworks, select_address,
 };
 use self::daemon::{DaemonSettings, DockerClient};
-use self::events::{Event, next_event};
+use self::events::{Event, EventQueue, next_event};
 use self::histories::ContainerHistories;
 use self::hosts::NamedHost;
-use self::podman_inspect::PodmanInspector;
+use self::podman_inspect::{Engine, PodmanInspector};
+use self::podman_stops::PodmanStops;
 use self::published_ports::PublishedPorts;
 use self::skipped_containers::SkippedContainers;
 use crate::constraints::{ConstraintTarget, Constraints};
@@ -93,8 +95,10 @@ impl Provider for DockerProvider {
 struct DockerWatcher<'a> {
     daemon: DockerClient,
     translator: ContainerTranslator<'a>,
-    events: Option<ResponseStream>,
+    events: Option<EventQueue>,
+    engine: Engine,
     inspector: PodmanInspector,
+    podman_stops: PodmanStops,
     /// Whether the reader's container list is current.
     is_list_current: bool,
     relist_interval: Duration,
@@ -111,7 +115,9 @@ impl<'a> DockerWatcher<'a> {
             daemon,
             translator,
             events: None,
+            engine: Engine::Docker,
             inspector: PodmanInspector::default(),
+            podman_stops: PodmanStops::default(),
             is_list_current: false,
             relist_interval,
             next_relist_at: Instant::now(),
@@ -123,16 +129,27 @@ impl<'a> DockerWatcher<'a> {
         // Subscribe before listing, so that no event is missed.
         if self.events.is_none() {
             if self.translator.settings.watch {
-                self.events = Some(self.daemon.stream_events(&["container", "network"]).await?);
+                let stream = self.daemon.stream_events(&["container", "network"]).await?;
+                self.events = Some(events::read_in_background(stream));
+                self.podman_stops.record_gap();
             }
-            self.translator.is_podman = podman_inspect::is_podman(&self.daemon).await;
+            self.engine = podman_inspect::find_engine(&self.daemon).await;
             self.inspector.invalidate_all();
+            self.translator.histories.record_gap();
         }
         let mut containers: Vec<Container> = self.daemon.get("/containers/json?all=1").await?;
         // A socket proxy may deny `/version`.
-        self.translator.is_podman |= self.daemon.has_podman_header();
+        if self.daemon.has_podman_header() {
+            self.engine = Engine::Podman;
+        }
+        self.translator.is_podman = self.engine != Engine::Docker;
         if self.translator.is_podman {
             self.inspector.enrich_containers(&self.daemon, &mut containers).await;
+        }
+        if self.engine == Engine::Podman {
+            for (id, exited_at) in self.podman_stops.find(&self.daemon, &containers).await {
+                self.translator.histories.record(&id, "", ContainerEvent::StopRequested, exited_at);
+            }
         }
         self.translator.histories.find_start_errors(&self.daemon, &containers).await;
         self.translator.containers = containers;
@@ -143,21 +160,19 @@ impl<'a> DockerWatcher<'a> {
 
     /// Drains pending events. One list then reflects all of them.
     async fn drain_events(&mut self) {
-        loop {
-            let happened = tokio::select! {
-                biased;
-                happened = next_event(&mut self.events) => happened,
-                () = std::future::ready(()) => return,
-            };
-            match happened {
-                Ok(Some(event)) => _ = self.handle_event(event).await,
-                Ok(None) | Err(_) => self.events = None,
+        while let Some(events) = &mut self.events {
+            match events.try_recv() {
+                Ok((event, arrived_at)) => _ = self.handle_event(event, arrived_at).await,
+                Err(TryRecvError::Empty) => return,
+                Err(TryRecvError::Disconnected) => self.events = None,
             }
         }
     }
 
     /// Handles an event. Returns `true` if the configuration may have changed.
-    async fn handle_event(&mut self, event: Event) -> bool {
+    async fn handle_event(&mut self, event: Event, arrived_at: std::time::Instant) -> bool {
+        let is_podman = self.engine == Engine::Podman;
+        let histories = &mut self.translator.histories;
         match event {
             Event::Other => false,
             Event::Changed => true,
@@ -176,7 +191,10 @@ impl<'a> DockerWatcher<'a> {
             }
             Event::Lifecycle(id, name, event) => {
                 let event = if self.daemon.lacks_stop_events() { event.on_podman() } else { event };
-                self.translator.histories.record(&id, &name, event);
+                histories.record(&id, &name, event, arrived_at);
+                if is_podman {
+                    self.podman_stops.record(&id, event, arrived_at);
+                }
                 if event == ContainerEvent::Started {
                     self.inspector.invalidate(&id);
                     self.translator.stop_signaled_at.remove(&id);
@@ -186,10 +204,23 @@ impl<'a> DockerWatcher<'a> {
             Event::Signal(id, signal) => {
                 let is_ending = stop_signals::is_stop_signal(&self.daemon, &id, signal).await;
                 if is_ending {
-                    self.translator.histories.record(&id, "", ContainerEvent::StopRequested);
+                    histories.record(&id, "", ContainerEvent::StopRequested, arrived_at);
                     self.translator.stop_signaled_at.insert(id, Instant::now());
                 }
                 is_ending
+            }
+            Event::UnnamedSignal(id) => {
+                if is_podman {
+                    self.podman_stops.record_signal(id);
+                }
+                false
+            }
+            Event::Restart(id) => {
+                // A restart policy acts only after the exit.
+                if is_podman && histories.awaits_exit(&id) {
+                    histories.record(&id, "", ContainerEvent::StopRequested, arrived_at);
+                }
+                false
             }
         }
     }
@@ -216,15 +247,15 @@ impl RemoteSource for DockerWatcher<'_> {
                 () = tokio::time::sleep_until(self.next_relist_at), if self.events.is_some() => return Ok(()),
             };
             match happened {
-                Ok(Some(event)) => {
+                Some((event, arrived_at)) => {
                     let is_signal = matches!(event, Event::Signal(..));
-                    if self.handle_event(event).await {
+                    if self.handle_event(event, arrived_at).await {
                         self.is_list_current = is_signal;
                         return Ok(());
                     }
                 }
                 // Docker closed the stream or is unreachable.
-                Ok(None) | Err(_) => {
+                None => {
                     self.events = None;
                     tokio::time::sleep(RETRY_DELAY).await;
                     return Ok(());

@@ -1,11 +1,11 @@
 //! Inspects Podman containers, because Podman's list omits health and the ports that images expose.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use util::Backoff;
@@ -125,13 +125,8 @@ impl PodmanInspector {
 
     /// Inspects containers within the time limit. Returns the last error.
     async fn inspect(&mut self, daemon: &DockerClient, ids: Vec<&str>) -> Option<String> {
-        let requests = ids.into_iter().map(|id| async move {
-            (id, daemon.get::<ContainerInspect>(&format!("/containers/{id}/json")).await)
-        });
-        let responses = stream::iter(requests).buffer_unordered(CONCURRENT_MAX);
-        let mut responses = pin!(responses.take_until(sleep(ROUND_TIMEOUT)));
         let mut last_error = None;
-        while let Some((id, response)) = responses.next().await {
+        for (id, response) in inspect_all(daemon, "/containers", ids).await {
             match response {
                 Ok(details) => _ = self.cache.insert(id.to_owned(), (Instant::now(), details)),
                 Err(error) => last_error = Some(error.to_string()),
@@ -152,8 +147,28 @@ impl ContainerInspect {
     }
 }
 
-/// Returns `true` if the daemon is Podman.
-pub(super) async fn is_podman(daemon: &DockerClient) -> bool {
+/// Inspects containers below an API path. Those that do not fit into the time limit have no result.
+pub(super) async fn inspect_all<'a, T: DeserializeOwned>(
+    daemon: &DockerClient,
+    path: &str,
+    ids: Vec<&'a str>,
+) -> Vec<(&'a str, Result<T, clients::HttpRequestError>)> {
+    let inspect = |id| async move { (id, daemon.get(&format!("{path}/{id}/json")).await) };
+    let responses = stream::iter(ids.into_iter().map(inspect)).buffer_unordered(CONCURRENT_MAX);
+    responses.take_until(sleep(ROUND_TIMEOUT)).collect().await
+}
+
+/// The program behind the Docker API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Engine {
+    Docker,
+    /// It says that it is Podman.
+    Podman,
+    /// Only its low version suggests Podman.
+    LikelyPodman,
+}
+
+pub(super) async fn find_engine(daemon: &DockerClient) -> Engine {
     #[derive(Default, Deserialize)]
     #[serde(rename_all = "PascalCase", default)]
     struct Version {
@@ -162,13 +177,19 @@ pub(super) async fn is_podman(daemon: &DockerClient) -> bool {
         components: Vec<HashMap<String, Value>>,
     }
 
-    let Ok(Version { version, components }) = daemon.get("/version").await else { return false };
+    let Ok(Version { version, components }) = daemon.get("/version").await else {
+        return Engine::Docker;
+    };
     let is_named = |part: &HashMap<String, Value>| {
         part.get("Name").and_then(Value::as_str).is_some_and(|name| name.contains("Podman"))
     };
     // Some daemons omit the components. Docker's major version has been 17 or higher since 2017.
     let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
-    components.iter().any(is_named) || major.is_some_and(|major| (1..17).contains(&major))
+    match major {
+        _ if components.iter().any(is_named) => Engine::Podman,
+        Some(1..17) => Engine::LikelyPodman,
+        _ => Engine::Docker,
+    }
 }
 
 const CONCURRENT_MAX: usize = 8;

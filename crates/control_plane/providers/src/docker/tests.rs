@@ -92,6 +92,28 @@ fn check(containers: &[Value], expected: Value) {
 }
 
 #[test]
+fn leftover_label_without_a_router_name_only_warns() {
+    let rule = "traefik.http.routers.r.rule=Host(`a`)";
+    let expected = json!({
+        "routers": {"r": {"rule": "Host(`a`)", "service": "a"}},
+        "services": {"a": ["http://10.0.0.2:80"]},
+    });
+    for leftover in ["http.routers.entryPoints", "http.Routers.rule", "tcp.routers.tls"] {
+        let containers = [container("a", &[rule, &format!("traefik.{leftover}=true")])];
+        let warning = format!(
+            "warning: container a, label traefik.{leftover}: has no router name and is ignored"
+        );
+        check_with(&Settings::default(), &containers, expected.clone(), &[&warning]);
+    }
+    for mistake in ["http.routers.middlewares", "http.router.entrypoints", "http.routers..tls"] {
+        let containers = [container("a", &[rule, &format!("traefik.{mistake}=login")])];
+        let sources = reader(&Settings::default(), &containers).translate().sources;
+        let content = sources[0].content.as_ref().expect("content");
+        assert!(content.configuration.http.routers.is_empty(), "{mistake}");
+    }
+}
+
+#[test]
 fn a_container_without_labels_has_the_default_rule() {
     check(
         &[container("my_app.v2", &[])],
@@ -332,7 +354,7 @@ fn docker_and_podman_events_are_classified() {
     };
     check(&of("container", "kill", "15"), Event::Signal("a".to_owned(), 15));
     // Podman names none.
-    check(&of("container", "kill", ""), Event::Other);
+    check(&of("container", "kill", ""), Event::UnnamedSignal("a".to_owned()));
     let lifecycle = |event| Event::Lifecycle("a".to_owned(), String::new(), event);
     check(&of("container", "start", ""), lifecycle(ContainerEvent::Started));
     check(&of("container", "health_status", ""), Event::Updated("a".to_owned()));
@@ -360,19 +382,15 @@ async fn health_event_with_unchanged_status_triggers_no_update() {
         password: "",
         timeout: Duration::ZERO,
     });
-    let mut containers = DockerWatcher {
-        daemon: daemon.expect("good settings"),
-        translator: reader(&settings, &[container("a", &[])]),
-        events: None,
-        inspector: PodmanInspector::default(),
-        is_list_current: false,
-        relist_interval: RELIST_INTERVAL,
-        next_relist_at: Instant::now(),
+    let translator = reader(&settings, &[container("a", &[])]);
+    let mut watcher =
+        DockerWatcher::new(daemon.expect("good settings"), translator, RELIST_INTERVAL);
+    let mut is_change = async |id: &str, health| {
+        watcher.handle_event(Event::Checked(id.to_owned(), health), Instant::now().into()).await
     };
-    let checked = |id: &str, health| Event::Checked(id.to_owned(), health);
-    assert!(!containers.handle_event(checked("id-of-a", Health::Good)).await);
-    assert!(containers.handle_event(checked("id-of-a", Health::Unhealthy)).await);
-    assert!(containers.handle_event(checked("unknown", Health::Good)).await);
+    assert!(!is_change("id-of-a", Health::Good).await);
+    assert!(is_change("id-of-a", Health::Unhealthy).await);
+    assert!(is_change("unknown", Health::Good).await);
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl StandIn {
     fn start_behind(folder: Arc<TempDir>, containers: Value, allows: Allows) -> Self {
         let listener = UnixListener::bind(folder.join("docker.sock")).expect("a socket");
         let containers = Arc::new(Mutex::new(containers));
-        let (events, _) = broadcast::channel(16);
+        let (events, _) = broadcast::channel(1024);
         let (listed, sender) = (Arc::clone(&containers), events.clone());
         let server = tokio::spawn(async move {
             // They end with the server, as they do with the daemon.
@@ -106,7 +106,9 @@ async fn answer(
         let answer =
             if known.is_array() { json!({"/containers/json?all=1": known}) } else { known };
         let (status, body) = match &answer[path] {
-            Value::Null if path == "/version" => ("404 Not Found", String::new()),
+            Value::Null if path == "/version" || path.starts_with("/libpod/") => {
+                ("404 Not Found", String::new())
+            }
             Value::Bool(false) => ("500 Internal Server Error", String::new()),
             Value::Null => panic!("Docker is asked for {path}"),
             answer => ("200 OK", answer.to_string()),
@@ -233,4 +235,56 @@ async fn only_configured_stop_signal_removes_container() {
     daemon.tell("kill", json!({"ID": "id-of-java", "Attributes": {"signal": "3"}}));
     daemon.tell("kill", json!({"ID": "id-of-httpd", "Attributes": {"signal": "28"}}));
     assert_eq!(next(&mut running).await, (vec!["java".to_owned()], Vec::new()));
+}
+
+/// Lets a container exit after some events, and expects that it has failed or not. `flags` are
+/// Podman's `StoppedByUser` before and after the exit.
+async fn check_exit(engine: &str, events: &[&str], flags: [bool; 2], code: i32, is_failure: bool) {
+    let answers = |listed: Value, state: Value, others: &[Value]| {
+        json!({
+            "/version": {"Version": "5.8.2", "Components": [{"Name": engine}]},
+            "/containers/json?all=1": ([&[listed], others].concat()),
+            "/containers/id-of-a/json": {},
+            "/containers/id-of-marker/json": {},
+            "/libpod/containers/id-of-a/json": {"State": state},
+        })
+    };
+    let running = json!({"Running": true, "StoppedByUser": flags[0]});
+    let daemon = StandIn::start("exit", answers(local("a"), running, &[]));
+    let mut running = provider_api::ProviderSupervisor::start(daemon.provider(), Arc::default());
+    assert_eq!(next(&mut running).await.0, ["a"]);
+    let exited = with(local("a"), "State", json!("exited"));
+    let exited = with(exited, "Status", json!(format!("Exited ({code}) 1 second ago")));
+    let state = json!({"StoppedByUser": flags[1]});
+    *daemon.containers.lock().expect("no panic") = answers(exited.clone(), state.clone(), &[]);
+    for event in events.iter().chain(&["die"]) {
+        daemon.tell(event, json!({"ID": "id-of-a", "Attributes": {"exitCode": code.to_string()}}));
+    }
+    assert_eq!(next(&mut running).await, nothing());
+    daemon.change(answers(exited, state, &[local("marker")]), "start");
+    let update = loop {
+        let update = tokio::time::timeout(Duration::from_secs(30), running.next_update()).await;
+        let update = update.expect("an update in time");
+        if !update.configuration.http.routers.is_empty() {
+            break update;
+        }
+    };
+    let failed = update.failed_instances.iter().flatten().count();
+    assert_eq!(failed, usize::from(is_failure), "{engine}, {events:?}, {flags:?}, {code}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn podman_is_asked_whether_an_exit_was_a_stop() {
+    const PODMAN: &str = "Podman Engine";
+    for code in [143, 137, 1] {
+        check_exit(PODMAN, &[], [false, true], code, false).await;
+        check_exit(PODMAN, &[], [false, false], code, true).await;
+    }
+    check_exit("Engine", &[], [false, true], 143, true).await;
+    // The next start clears the flag.
+    check_exit(PODMAN, &["restart"], [false, false], 143, false).await;
+    // A reload by signal has set the flag, also one before the provider started.
+    check_exit(PODMAN, &["kill"], [false, true], 1, true).await;
+    check_exit(PODMAN, &[], [true, true], 1, true).await;
+    check_exit(PODMAN, &["kill"], [false, true], 143, false).await;
 }
