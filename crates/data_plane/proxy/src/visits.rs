@@ -71,6 +71,8 @@ fn begin_request(
     exchange: &mut Exchange,
 ) {
     let Exchange { request, connection, record, .. } = exchange;
+    // A sampler always selects its first request.
+    record_use(worker, request.authority.name());
     let describe = || {
         let mut visit = VisitRequest::from_http(
             &request.method,
@@ -92,6 +94,14 @@ fn begin_request(
     if let Some(mut active) = begin(worker, sampler, kind, describe) {
         active.parent = record.visit.take();
         record.visit = Some(Box::new(active));
+    }
+}
+
+/// Notes that a hostname or a TCP service has had a client.
+#[cold]
+pub(crate) fn record_use(worker: &Worker, name: &str) {
+    if let Some(feed) = worker.workers.visit_feed.get() {
+        feed.used_sites.insert(name);
     }
 }
 

@@ -12,11 +12,13 @@ use control::ControlPlaneState;
 use provider_api::{FailedInstance, InstanceFailure};
 use routing::compile::RouterInfo;
 use routing::qualify;
+use telemetry::visits::UsedSites;
 
 use crate::change_log::ChangeLog;
 use crate::indexed_router::{IndexedRouter, NamedRouter, hostnames, may_share_entry_point};
 use crate::missed_routers::Demands;
 use crate::service_tree::reachable_balancers;
+use crate::unused_sites::find_unused_sites;
 use crate::verdict::{State, Verdict};
 
 pub(crate) type Instances = Vec<Arc<FailedInstance>>;
@@ -34,6 +36,8 @@ pub(crate) struct FailedInstances {
     demands: Arc<Demands>,
     /// When the first of the instances that are gone expires.
     expires_at: Option<SystemTime>,
+    /// The sites that are left out until a client asks for one.
+    unused_sites: Vec<String>,
 }
 
 pub(crate) struct FailureContext<'a> {
@@ -42,6 +46,7 @@ pub(crate) struct FailureContext<'a> {
     pub(crate) changes: &'a ChangeLog,
     pub(crate) demands: Arc<Demands>,
     pub(crate) dismissals: &'a Dismissals,
+    pub(crate) used_sites: &'a UsedSites,
 }
 
 impl FailureContext<'_> {
@@ -66,7 +71,7 @@ impl FailureContext<'_> {
 impl FailedInstances {
     /// Updates `superseded`, so that a successor's later stop revives no old failure.
     pub(crate) fn new(context: &FailureContext<'_>, superseded: &mut Superseded) -> Self {
-        let FailureContext { state, open, changes, demands, .. } = context;
+        let FailureContext { state, open, changes, demands, used_sites, .. } = context;
         let mut index = Self { demands: Arc::clone(demands), ..Self::default() };
         let routers = &state.runtime.routers;
         let names = LazyCell::new(|| {
@@ -119,7 +124,12 @@ impl FailedInstances {
                 let expiry = instance.gone_since.map(|since| since + FailedInstance::GONE_TTL);
                 index.expires_at = index.expires_at.into_iter().chain(expiry).min();
                 let instance = Arc::new(instance.clone());
+                let unused_sites =
+                    find_unused_sites(used_sites, state, &update.provider, &instance);
+                let is_unused = unused_sites.is_some();
+                index.unused_sites.extend(unused_sites.into_iter().flatten());
                 index.add_services(state, &update.provider, &instance);
+                index.add_tcp_routers(context, &update.provider, &instance, is_unused);
                 for (name, router) in &instance.content.configuration.http.routers {
                     let name = format!("{name}@{}", update.provider);
                     if is_replaced(&instance, &name, router) {
@@ -139,7 +149,7 @@ impl FailedInstances {
                         true => index
                             .gone_state(&name, has_alert, has_warning(open, &subjects))
                             .is_some(),
-                        false => has_alert || is_confirmed(&instance),
+                        false => has_alert || is_confirmed(&instance) && !is_unused,
                     };
                     if is_listed {
                         let entry = index.withdrawn_routers.entry(name);
@@ -151,8 +161,10 @@ impl FailedInstances {
         index
     }
 
-    pub(crate) fn is_outdated(&self, demands: &Demands) -> bool {
-        *self.demands != *demands || self.expires_at.is_some_and(|time| time <= SystemTime::now())
+    pub(crate) fn is_outdated(&self, demands: &Demands, used_sites: &UsedSites) -> bool {
+        *self.demands != *demands
+            || self.expires_at.is_some_and(|time| time <= SystemTime::now())
+            || self.unused_sites.iter().any(|name| used_sites.may_contain(name))
     }
 
     /// Returns the status of a router whose provider cannot tell why its servers have gone, unless
@@ -209,9 +221,22 @@ impl FailedInstances {
                 self.by_tcp_service.entry(name).or_default().push(Arc::clone(instance));
             }
         }
-        for (name, router) in &configuration.tcp.routers {
-            let service = qualify(&router.service, &qualified(name)).into_owned();
-            if !runtime.tcp_services.contains_key(&service) {
+    }
+
+    fn add_tcp_routers(
+        &mut self,
+        FailureContext { state, open, .. }: &FailureContext<'_>,
+        provider: &str,
+        instance: &FailedInstance,
+        is_unused: bool,
+    ) {
+        if instance.kind == InstanceFailure::Unexplained {
+            return;
+        }
+        for (name, router) in &instance.content.configuration.tcp.routers {
+            let service = qualify(&router.service, &format!("{name}@{provider}")).into_owned();
+            let has_alert = || open.contains(&AlertKey::site(&format!("tcp:{service}")));
+            if !state.runtime.tcp_services.contains_key(&service) && (!is_unused || has_alert()) {
                 self.withdrawn_tcp_services.insert(service);
             }
         }

@@ -13,7 +13,8 @@
 //! - Visitors: `visitors.rs`, `visit_outcome.rs`
 //! - Outages: `evaluator/request_path.rs` and `tcp_services.rs` call the crate `availability`
 //! - Input for alerts: `health_evaluation.rs`; for single servers, `health_evaluation/servers.rs`
-//! - Crashed containers: `failed_instances.rs`; sites that are gone: `missed_routers.rs`
+//! - Crashed containers: `failed_instances.rs`; sites that are gone: `missed_routers.rs`, and
+//!   `unused_sites.rs` for those that no one misses
 //! - The last change to a site: `change_log.rs`
 
 mod access;
@@ -39,6 +40,7 @@ mod site_routes;
 mod tcp_services;
 mod timestamp;
 mod traffic_evidence;
+mod unused_sites;
 mod upstream;
 mod verdict;
 mod visit_outcome;

@@ -58,7 +58,7 @@ impl SiteMonitor {
         loop {
             let state = Arc::clone(&self.state.borrow_and_update());
             let probes = Arc::clone(&self.probes);
-            let _ = spawn_blocking(move || lock(&probes.changes).update(&state)).await;
+            let _ = spawn_blocking(move || probes.log_changes(&state)).await;
             if self.state.changed().await.is_err() {
                 return;
             }

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use routing::compile::RuntimeStatus;
 use routing::site_check::SiteCheckRunner;
 use routing::{Endpoint, RequestTrend};
-use telemetry::visits::VisitFeed;
+use telemetry::visits::{UsedSites, VisitFeed};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -22,6 +22,7 @@ use crate::failed_instances::{FailedInstances, FailureContext, Superseded};
 use crate::site_check::{CheckResult, CheckTrigger, SiteChecker};
 use crate::site_health::SiteHealthMap;
 use crate::site_index::{Site, SiteIndex};
+use crate::unused_sites::CompleteProviders;
 use crate::verdict::Verdict;
 use crate::visitors::Visitors;
 use crate::{dns, lock};
@@ -42,6 +43,7 @@ pub struct StatusProbes {
     have_alerts_changed: AtomicBool,
     dismissals: Mutex<Dismissals>,
     superseded: Mutex<Superseded>,
+    complete_providers: Mutex<CompleteProviders>,
     /// The IDs of the servers that failed in the last evaluation.
     pub(crate) failing_servers: Mutex<HashSet<u64>>,
     pub(crate) changes: Mutex<ChangeLog>,
@@ -122,16 +124,25 @@ impl StatusProbes {
         !lock(&self.settings).is_empty()
     }
 
+    pub(crate) fn log_changes(&self, state: &ControlPlaneState) {
+        lock(&self.complete_providers).update(state, self.used_sites());
+        lock(&self.changes).update(state);
+    }
+
+    fn used_sites(&self) -> &UsedSites {
+        &self.visitors.feed.used_sites
+    }
+
     /// Returns the index of a state, building it on first use.
     pub fn site_index(&self, state: &Arc<ControlPlaneState>) -> Arc<SiteIndex> {
         let mut known = lock(&self.index);
         let demands = self.visitors.demands();
         if self.have_alerts_changed.swap(false, Ordering::Relaxed)
-            || known.1.failures.is_outdated(&demands)
+            || known.1.failures.is_outdated(&demands, self.used_sites())
             || !known.0.ptr_eq(&Arc::downgrade(state))
         {
             let settings = lock(&self.settings).clone();
-            lock(&self.changes).update(state);
+            self.log_changes(state);
             let failures = FailedInstances::new(
                 &FailureContext {
                     state,
@@ -139,6 +150,7 @@ impl StatusProbes {
                     changes: &lock(&self.changes),
                     demands,
                     dismissals: &lock(&self.dismissals),
+                    used_sites: self.used_sites(),
                 },
                 &mut lock(&self.superseded),
             );
@@ -181,6 +193,7 @@ impl StatusProbes {
         trigger: CheckTrigger,
     ) {
         let Some(runner) = self.runner.get() else { return };
+        self.used_sites().insert(&site.hostname);
         let (started, checker) = (
             SystemTime::now(),
             SiteChecker::new(runner, state, index.routes(site, state), trigger),
@@ -263,6 +276,7 @@ impl Default for StatusProbes {
             have_alerts_changed: AtomicBool::new(false),
             dismissals: Mutex::default(),
             superseded: Mutex::default(),
+            complete_providers: Mutex::default(),
             failing_servers: Mutex::default(),
             changes: Mutex::default(),
             dns_results: Mutex::default(),

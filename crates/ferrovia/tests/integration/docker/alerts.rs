@@ -140,3 +140,69 @@ fn removed_crash_and_start_error_raise_alerts() {
     }
     assert!(!hook.has_received("retired"));
 }
+
+#[test]
+fn removed_container_raises_no_alert_until_its_site_is_used() {
+    in_namespaces("alerts::only_used_sites_of_removed_containers_raise_alerts");
+}
+
+#[test]
+#[ignore = "needs namespaces, which another test makes"]
+fn only_used_sites_of_removed_containers_raise_alerts() {
+    let (docker, hook) = (Docker::start("previews"), HttpReceiver::start());
+    docker.container("first", &[]);
+    let _proxy = ProxyBuilder::new(Path::new(BINARY))
+        .with_data_dir()
+        .web(json!({"address": ":8000"}))
+        .entry_point("traefik", json!({"address": ":8080"}))
+        .entry_point("database", json!({"address": ":9000"}))
+        .entry_point("idle", json!({"address": ":9001"}))
+        .api(json!({"insecure": true}))
+        .providers(json!({"docker": {"endpoint": docker.host()}}))
+        .settings(json!({"alerts": {"delay": "5s", "destinations": {"hook": {"url": hook.url()}}}}))
+        .spawn_in(&docker.directory.join("proxy"));
+    let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
+    let get = |port, host: &str, path: &str| testkit::running_proxy::get(address(port), host, path);
+    let wait_for_router = |name: &str| {
+        let name = format!("{name}@docker");
+        eventually_within(&name, LIMIT, || {
+            get(8080, "localhost", "/api/rawdata").1.contains(&name)
+        });
+    };
+    wait_for_router("first");
+    let http =
+        |name: &str| vec![format!("--label=traefik.http.routers.{name}.rule=Host(`{name}`)")];
+    let tcp = |name: &str| {
+        let options = ["rule=HostSNI(`*`)".to_owned(), format!("entrypoints={name}")];
+        options.map(|option| format!("--label=traefik.tcp.routers.{name}.{option}")).to_vec()
+    };
+    let script = "sh /run.sh & until [ -e /fail ]; do busybox sleep 0.3; done; exit 4";
+    let containers = [
+        ("preview", http("preview")),
+        ("idle", tcp("idle")),
+        ("database", tcp("database")),
+        ("shop", http("shop")),
+    ];
+    for (name, labels) in &containers {
+        let mut arguments = vec!["run", "--detach", "--rm", "--name", name];
+        arguments.extend(labels.iter().map(String::as_str).chain(["web", "sh", "-c", script]));
+        docker.run(&arguments);
+    }
+    wait_for_router("shop");
+    // The containers may not listen yet, but an error counts as a visit too.
+    for (port, host) in [(8000, "shop"), (9000, "any")] {
+        let mut client = TcpStream::connect(address(port)).expect("a connection");
+        write!(client, "GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").expect("a request");
+        let _ = client.read(&mut [0]);
+    }
+    for (name, _) in &containers {
+        docker.run(&["exec", "--detach", name, "sh", "-c", ": > /fail"]);
+        eventually_within("its removal", LIMIT, || !docker.read(&["ps", "--all"]).contains(name));
+    }
+    for cause in ["`database` exited with code 4", "`shop` exited with code 4"] {
+        eventually_within(cause, LIMIT, || hook.has_received(cause));
+    }
+    assert!(!hook.has_received("preview") && !hook.has_received("idle"));
+    assert_eq!(get(8000, "preview", "/").0, "404");
+    eventually_within("a visitor misses it", LIMIT, || hook.has_received("`preview` exited"));
+}

@@ -6,9 +6,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::sampler::VisitSampler;
+use super::used_sites::UsedSites;
 use super::visit::Visit;
 
 pub struct VisitFeed {
+    pub used_sites: UsedSites,
     sender: Sender<Arc<Visit>>,
     /// Workers never take this lock.
     receiver: Mutex<Receiver<Arc<Visit>>>,
@@ -23,6 +25,7 @@ impl VisitFeed {
     pub fn new(wake_reader: impl Fn() + Send + Sync + 'static) -> Self {
         let (sender, receiver) = channel();
         Self {
+            used_sites: UsedSites::default(),
             sender,
             receiver: Mutex::new(receiver),
             length: AtomicUsize::new(0),

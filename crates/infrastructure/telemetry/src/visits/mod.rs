@@ -6,9 +6,11 @@
 mod feed;
 mod request;
 mod sampler;
+mod used_sites;
 mod visit;
 
 pub use self::feed::VisitFeed;
 pub use self::request::{VisitRequest, hash_host};
 pub use self::sampler::{ActiveVisit, SampleKind, VisitSampler};
+pub use self::used_sites::UsedSites;
 pub use self::visit::{Visit, VisitResult, VisitSubject};
