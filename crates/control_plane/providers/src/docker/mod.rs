@@ -3,7 +3,7 @@
 //! One call lists all containers, and events trigger a relist. A socket proxy only needs to allow
 //! `GET /containers/json` and `GET /events`. Traefik inspects every container. Ferrovia does so
 //! only for Podman, whose list has less detail, and for a container that receives an unusual
-//! signal or may have failed to start.
+//! signal or may have failed to start. Podman's own API tells its stops from crashes.
 
 mod blocking_rule;
 mod container;
@@ -126,12 +126,16 @@ impl<'a> DockerWatcher<'a> {
 
     async fn list_containers(&mut self) -> Result<(), clients::HttpRequestError> {
         self.drain_events().await;
+        // This cannot wait for the list: after a crash, a systemd unit may soon run `podman stop`.
+        for (id, exited_at) in self.podman_stops.take_stops(&self.daemon).await {
+            self.translator.histories.record(&id, "", ContainerEvent::StopRequested, exited_at);
+        }
         // Subscribe before listing, so that no event is missed.
-        if self.events.is_none() {
+        let had_no_stream = self.events.is_none();
+        if had_no_stream {
             if self.translator.settings.watch {
                 let stream = self.daemon.stream_events(&["container", "network"]).await?;
                 self.events = Some(events::read_in_background(stream));
-                self.podman_stops.record_gap();
             }
             self.engine = podman_inspect::find_engine(&self.daemon).await;
             self.inspector.invalidate_all();
@@ -146,10 +150,8 @@ impl<'a> DockerWatcher<'a> {
         if self.translator.is_podman {
             self.inspector.enrich_containers(&self.daemon, &mut containers).await;
         }
-        if self.engine == Engine::Podman {
-            for (id, exited_at) in self.podman_stops.find(&self.daemon, &containers).await {
-                self.translator.histories.record(&id, "", ContainerEvent::StopRequested, exited_at);
-            }
+        if self.engine == Engine::Podman && had_no_stream && self.events.is_some() {
+            self.podman_stops.find_missed_signals(&self.daemon, &containers).await;
         }
         self.translator.histories.find_start_errors(&self.daemon, &containers).await;
         self.translator.containers = containers;

@@ -20,7 +20,6 @@ pub(super) struct PodmanStops {
     exits: HashMap<String, (i32, Instant)>,
     /// The containers that had the flag while they were still running.
     signaled: HashSet<String>,
-    may_have_missed_signals: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -32,7 +31,6 @@ struct LibpodInspect {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct State {
-    running: bool,
     stopped_by_user: bool,
     #[serde(rename = "OOMKilled")]
     oom_killed: bool,
@@ -55,40 +53,29 @@ impl PodmanStops {
         self.signaled.insert(id);
     }
 
-    /// Notes that there was no event stream until now.
-    pub(super) fn record_gap(&mut self) {
-        self.signaled.clear();
-        self.may_have_missed_signals = true;
+    /// Finds the running containers that got a signal while there was no event stream.
+    pub(super) async fn find_missed_signals(&mut self, daemon: &DockerClient, list: &[Container]) {
+        let running = list.iter().filter(|it| it.is_running()).map(|it| it.id.as_str());
+        let flagged = find_flagged(daemon, running.collect()).await;
+        self.signaled = flagged.into_iter().map(str::to_owned).collect();
     }
 
-    /// Returns the exits since the last call that were stops. A failed query shows no stop.
-    pub(super) async fn find(
-        &mut self,
-        daemon: &DockerClient,
-        list: &[Container],
-    ) -> Vec<(String, Instant)> {
-        let mut ids = Vec::from_iter(self.exits.keys().map(String::as_str));
-        if self.may_have_missed_signals {
-            ids.extend(list.iter().filter(|it| it.is_running()).map(|it| it.id.as_str()));
-        }
-        let mut stops = Vec::new();
-        for (id, response) in inspect_all(daemon, "/libpod/containers", ids).await {
-            let LibpodInspect { state } = response.unwrap_or_default();
-            if !state.stopped_by_user || state.oom_killed {
-                continue;
-            }
-            if state.running {
-                self.signaled.insert(id.to_owned());
-            } else if let Some((code, time)) = self.exits.get(id)
-                && (!self.signaled.contains(id) || SIGNAL_EXIT_CODES.contains(code))
-            {
-                stops.push((id.to_owned(), *time));
-            }
-        }
-        self.exits.clear();
-        self.may_have_missed_signals = false;
-        stops
+    /// Returns the exits since the last call that were stops, with their times.
+    pub(super) async fn take_stops(&mut self, daemon: &DockerClient) -> Vec<(String, Instant)> {
+        let mut exits = std::mem::take(&mut self.exits);
+        exits.retain(|id, (code, _)| {
+            !self.signaled.contains(id) || SIGNAL_EXIT_CODES.contains(code)
+        });
+        let stopped = find_flagged(daemon, exits.keys().map(String::as_str).collect()).await;
+        stopped.into_iter().map(|id| (id.to_owned(), exits[id].1)).collect()
     }
+}
+
+/// Returns the containers that have `StoppedByUser`. A failed query shows no stop.
+async fn find_flagged<'a>(daemon: &DockerClient, ids: Vec<&'a str>) -> Vec<&'a str> {
+    let has_flag = |LibpodInspect { state }| state.stopped_by_user && !state.oom_killed;
+    let responses = inspect_all(daemon, "/libpod/containers", ids).await.into_iter();
+    responses.filter_map(|(id, response)| response.is_ok_and(has_flag).then_some(id)).collect()
 }
 
 /// SIGINT, SIGKILL and SIGTERM.

@@ -249,7 +249,7 @@ async fn check_exit(engine: &str, events: &[&str], flags: [bool; 2], code: i32, 
             "/libpod/containers/id-of-a/json": {"State": state},
         })
     };
-    let running = json!({"Running": true, "StoppedByUser": flags[0]});
+    let running = json!({"StoppedByUser": flags[0]});
     let daemon = StandIn::start("exit", answers(local("a"), running, &[]));
     let mut running = provider_api::ProviderSupervisor::start(daemon.provider(), Arc::default());
     assert_eq!(next(&mut running).await.0, ["a"]);
