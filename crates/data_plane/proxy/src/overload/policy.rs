@@ -71,6 +71,8 @@ pub(super) struct MemoryPolicy {
     uncounted_bytes_before_reload: u64,
     /// The size of a running reload, and when its memory is back at the latest.
     reload: Option<(u64, Instant)>,
+    /// How far that reload has gone from the usual mark for aborts to the lowered one.
+    reload_depth: f64,
     services: HashMap<usize, ServiceState>,
     connection_ceiling: Option<usize>,
     /// When it was, and the least that the process has held since.
@@ -134,11 +136,8 @@ impl MemoryPolicy {
         let blame = Blame::new(holdings, free_bytes, lost_bytes, uncounted_gain);
         self.move_ceilings(&sample, &marks, room / SMALL_SERVICE_DIVISOR, &blame);
         let mut abort_orders = self.plan_aborts(&sample, traffic_bytes, &marks, &blame);
-        if self.reload.is_some()
-            && free_bytes < marks.abort_at_rest
-            && traffic_bytes >= USEFUL_BYTES
-        {
-            self.make_way_for_reload(&mut abort_orders);
+        if self.reload.is_some() && traffic_bytes >= USEFUL_BYTES {
+            self.make_way_for_reload(free_bytes, &marks, &mut abort_orders);
         }
         self.connection_ceiling = (free_bytes < marks.pause)
             .then(|| self.connection_ceiling.unwrap_or(sample.connections + SPARE_CONNECTIONS));
@@ -162,6 +161,7 @@ impl MemoryPolicy {
         self.reload.take_if(|(_, ends_at)| *ends_at <= sample.now);
         if self.reload.is_none() {
             self.uncounted_bytes_before_reload = self.uncounted_bytes;
+            self.reload_depth = 0.0;
         }
         let running = sample.reload.running_bytes.map(|bytes| (bytes, sample.now + SETTLE_TIME));
         self.reload = self.reload.max(running);
@@ -295,12 +295,24 @@ impl MemoryPolicy {
         victims().map(|(id, service)| (*id, order(service))).collect()
     }
 
-    /// Aborts the waiting requests of refused services. A reload takes the rest of the memory
-    /// faster than aborts return it, so they all go at once, and before any other work.
-    fn make_way_for_reload(&self, orders: &mut HashMap<usize, AbortOrder>) {
+    /// Aborts the waiting requests of refused services: the first at the usual mark, and the last at
+    /// the lowered one. A reload takes what is left after that faster than aborts return memory.
+    fn make_way_for_reload(
+        &mut self,
+        free_bytes: u64,
+        marks: &Marks,
+        orders: &mut HashMap<usize, AbortOrder>,
+    ) {
+        let deficit = marks.abort_at_rest.saturating_sub(free_bytes);
+        let depth = (deficit as f64 / (marks.abort_at_rest - marks.abort).max(1) as f64).min(1.0);
+        if depth <= self.reload_depth {
+            return;
+        }
+        let share = (depth - self.reload_depth) / (1.0 - self.reload_depth);
+        self.reload_depth = depth;
         for (id, _) in self.services.iter().filter(|(_, service)| service.was_refused) {
-            let all_waiting = AbortOrder { share: 1.0, takes_large: false, takes_waiting: true };
-            orders.entry(*id).or_insert(all_waiting);
+            let waiting = AbortOrder { share, takes_large: false, takes_waiting: true };
+            orders.entry(*id).and_modify(|it| it.share = it.share.max(share)).or_insert(waiting);
         }
     }
 }

@@ -311,25 +311,25 @@ fn a_reload_at_capacity_has_room_and_aborts_nothing() {
 }
 
 #[test]
-fn a_reload_aborts_waiting_requests_only_in_a_shortage_and_if_they_were_refused_before() {
-    let check = |arrivals, free_mib, expected| {
+fn a_reload_aborts_as_many_waiting_requests_as_it_needs_if_they_were_refused_before() {
+    let check = |arrivals, reload_mib, expected_percent: std::ops::Range<usize>| {
         let mut container = Container::start(128, 40);
         container.sites[CHAT].is_hung = true;
         container.reload.parse_bytes_max = 30 * MIB;
         container.run(400, [arrivals, 0]);
+        let waiting_count = container.sites[CHAT].in_flight;
         container.reload.running_bytes = Some(100 * MIB);
-        while container.resting_bytes + container.sites[CHAT].bytes() < (128 - free_mib) * MIB
-            && container.sites[CHAT].aborted == 0
-        {
+        for _ in 0..reload_mib {
             container.resting_bytes += MIB;
-            container.run(2, [0, 0]);
+            container.run(1, [0, 0]);
         }
-        assert_eq!(container.sites[CHAT].in_flight == 0, expected);
+        let percent = 100 * container.sites[CHAT].aborted / waiting_count;
+        assert!(expected_percent.contains(&percent), "{percent} %");
     };
-    check(10, 10, false);
-    check(10, 4, true);
+    check(10, 30, 0..1);
+    check(10, 35, 1..50);
     // Long polls within the capacity.
-    check(5, 2, false);
+    check(5, 47, 0..1);
 }
 
 #[test]
