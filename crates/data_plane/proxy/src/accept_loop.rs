@@ -57,6 +57,7 @@ async fn accept_until_stopped(
     let entry_point = &shortage.entry_point;
     let dispatch = |stream, peer| assign_to_worker(&worker, stream, peer, entry_point);
     let listener = TcpListener::from_std(socket.into())?;
+    let mut is_known_as_used = false;
     loop {
         // Check for a stop first, because connections may arrive faster than they are accepted.
         let accepted = tokio::select! {
@@ -68,6 +69,10 @@ async fn accept_until_stopped(
         let must_wait = match accepted {
             None => true,
             Some(Ok((stream, peer))) => {
+                if !is_known_as_used {
+                    let name = &entry_point.settings.load().name;
+                    is_known_as_used = crate::visits::record_use(&worker, name);
+                }
                 let is_low_on_descriptors = net::is_reserved_descriptor(&stream);
                 dispatch(stream, peer);
                 (is_low_on_descriptors || shortage.is_short_of_memory())

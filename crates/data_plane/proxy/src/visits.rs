@@ -97,12 +97,10 @@ fn begin_request(
     }
 }
 
-/// Notes that a hostname or a TCP service has had a client.
+/// Notes that a hostname or an entry point has had a client. Returns `false` if nothing listens yet.
 #[cold]
-pub(crate) fn record_use(worker: &Worker, name: &str) {
-    if let Some(feed) = worker.workers.visit_feed.get() {
-        feed.used_sites.insert(name);
-    }
+pub(crate) fn record_use(worker: &Worker, name: &str) -> bool {
+    worker.workers.visit_feed.get().map(|feed| feed.used_sites.insert(name)).is_some()
 }
 
 /// The step that has ended the request phases.

@@ -124,8 +124,7 @@ impl FailedInstances {
                 let expiry = instance.gone_since.map(|since| since + FailedInstance::GONE_TTL);
                 index.expires_at = index.expires_at.into_iter().chain(expiry).min();
                 let instance = Arc::new(instance.clone());
-                let unused_sites =
-                    find_unused_sites(used_sites, state, &update.provider, &instance);
+                let unused_sites = find_unused_sites(used_sites, state, &instance);
                 let is_unused = unused_sites.is_some();
                 index.unused_sites.extend(unused_sites.into_iter().flatten());
                 index.add_services(state, &update.provider, &instance);

@@ -9,7 +9,6 @@ use config::dynamic::Configuration;
 use control::ControlPlaneState;
 use provider_api::FailedInstance;
 use routing::compile::RouterInfo;
-use routing::qualify;
 use telemetry::visits::UsedSites;
 
 use crate::indexed_router::hostnames;
@@ -29,7 +28,7 @@ impl CompleteProviders {
             }
             let of_failed = failed.iter().map(|instance| &instance.content.configuration);
             for objects in of_failed.chain([&update.configuration]) {
-                site_names(&update.provider, objects).0.iter().for_each(|name| used.insert(name));
+                site_names(objects).0.iter().for_each(|name| used.insert(name));
             }
             if !update.is_partial && update.unseen_hosts.is_empty() {
                 self.0.insert(Arc::clone(&update.provider));
@@ -42,12 +41,11 @@ impl CompleteProviders {
 pub(crate) fn find_unused_sites(
     used: &UsedSites,
     state: &ControlPlaneState,
-    provider: &str,
     instance: &FailedInstance,
 ) -> Option<Vec<String>> {
     instance.gone_since?;
     let objects = &instance.content.configuration;
-    let (names, are_all) = site_names(provider, objects);
+    let (names, are_all) = site_names(objects);
     let other_nodes_may_serve = state.static_configuration.cluster.is_some();
     let may_be_used = !are_all
         || other_nodes_may_serve
@@ -56,8 +54,9 @@ pub(crate) fn find_unused_sites(
     (!may_be_used).then_some(names)
 }
 
-/// Returns the hostnames and TCP services, and whether each client would count toward one of them.
-fn site_names(provider: &str, objects: &Configuration) -> (Vec<String>, bool) {
+/// Returns the hostnames, and whether each client would count toward one of them. A TCP router has
+/// its entry points instead, because nothing else shows a connection that misses it.
+fn site_names(objects: &Configuration) -> (Vec<String>, bool) {
     let mut names = Vec::new();
     let mut are_all = objects.udp.routers.is_empty();
     for (name, router) in &objects.http.routers {
@@ -66,8 +65,9 @@ fn site_names(provider: &str, objects: &Configuration) -> (Vec<String>, bool) {
         are_all &= is_bound_to_them && own.iter().all(|hostname| !hostname.contains('*'));
         names.extend(own);
     }
-    for (name, router) in &objects.tcp.routers {
-        names.push(qualify(&router.service, &format!("{name}@{provider}")).into_owned());
+    for router in objects.tcp.routers.values() {
+        are_all &= !router.entry_points.is_empty();
+        names.extend(router.entry_points.iter().cloned());
     }
     (names, are_all)
 }

@@ -22,7 +22,7 @@ use super::descriptors;
 use crate::coarse_clock::DeadlineTimer;
 use crate::work::{Work, record_shed};
 use crate::worker::Worker;
-use crate::{current_work, net, visits};
+use crate::{current_work, net};
 
 /// Admits a request if nothing is short. Otherwise [`admit_request`] must decide.
 #[inline]
@@ -63,10 +63,8 @@ pub(crate) async fn admit_connection(
     route: &TcpRoute,
 ) -> Result<(), ReasonCode> {
     let name = &route.service.name;
-    let load = route.load.get_or_init(|| {
-        visits::record_use(worker, name);
-        ServiceLoad::for_service(ServiceProtocol::Tcp, name, true)
-    });
+    let load =
+        route.load.get_or_init(|| ServiceLoad::for_service(ServiceProtocol::Tcp, name, true));
     if may_be_short(worker) {
         Box::pin(decide(worker, load)).await?;
     }

@@ -204,5 +204,8 @@ fn only_used_sites_of_removed_containers_raise_alerts() {
     }
     assert!(!hook.has_received("preview") && !hook.has_received("idle"));
     assert_eq!(get(8000, "preview", "/").0, "404");
-    eventually_within("a visitor misses it", LIMIT, || hook.has_received("`preview` exited"));
+    TcpStream::connect(address(9001)).expect("a connection");
+    for cause in ["`preview` exited with code 4", "`idle` exited with code 4"] {
+        eventually_within(cause, LIMIT, || hook.has_received(cause));
+    }
 }

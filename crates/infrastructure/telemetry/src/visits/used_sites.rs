@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::request::hash_host;
 
-/// A set of hostnames and TCP services. Clients choose the hostnames, so it has a fixed size and
+/// A set of hostnames and entry points. Clients choose the hostnames, so it has a fixed size and
 /// keeps one bit for each. It may take an unused name for a used one, but never the reverse.
 pub struct UsedSites(Box<[AtomicU64]>);
 
