@@ -78,5 +78,5 @@ async fn find_flagged<'a>(daemon: &DockerClient, ids: Vec<&'a str>) -> Vec<&'a s
     responses.filter_map(|(id, response)| response.is_ok_and(has_flag).then_some(id)).collect()
 }
 
-/// SIGINT, SIGKILL and SIGTERM.
-const SIGNAL_EXIT_CODES: [i32; 3] = [130, 137, 143];
+/// SIGINT and SIGTERM. Not SIGKILL, because `--health-on-failure=kill` sets the flag too.
+const SIGNAL_EXIT_CODES: [i32; 2] = [130, 143];

@@ -286,5 +286,6 @@ async fn podman_is_asked_whether_an_exit_was_a_stop() {
     // A reload by signal has set the flag, also one before the provider started.
     check_exit(PODMAN, &["kill"], [false, true], 1, true).await;
     check_exit(PODMAN, &[], [true, true], 1, true).await;
+    check_exit(PODMAN, &["kill"], [false, true], 137, true).await;
     check_exit(PODMAN, &["kill"], [false, true], 143, false).await;
 }
