@@ -128,11 +128,16 @@ pub(crate) fn normalize_name(name: &str) -> String {
 /// Decodes labels and fills in defaults for what they omit.
 pub(crate) fn decode(workload: &LabeledWorkload<'_>, default_rule: &DefaultRule) -> DecodedConfig {
     let pairs = workload.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let mut labels = Labels::new(workload.origin, "traefik", pairs).decode();
+    let labels = Labels::new(workload.origin, "traefik", pairs);
+    let names_layer4_router = labels.object_label_names().into_iter().any(|name| {
+        let name = name.to_ascii_lowercase();
+        name.starts_with("tcp.routers.") || name.starts_with("udp.routers.")
+    });
+    let mut labels = labels.decode();
     let objects = std::mem::take(&mut labels.objects);
     let mut completing =
         DefaultsBuilder { workload, labels, objects, skipped_services: BTreeSet::new() };
-    completing.apply_defaults(default_rule);
+    completing.apply_defaults(default_rule, names_layer4_router);
     completing.close_on_misspelled_restriction();
     completing.objects
 }
@@ -146,7 +151,9 @@ struct DefaultsBuilder<'a> {
 }
 
 impl DefaultsBuilder<'_> {
-    fn apply_defaults(&mut self, default_rule: &DefaultRule) {
+    /// `names_layer4_router` includes a label that lacks the router's name. It defines nothing, but
+    /// shows that the workload is not meant for the default HTTP router.
+    fn apply_defaults(&mut self, default_rule: &DefaultRule, names_layer4_router: bool) {
         let has = |kinds: &[ConfigObjectKind]| kinds.iter().any(|kind| self.has_kind(*kind));
         let has_tcp = has(&[ConfigObjectKind::TcpRouter, ConfigObjectKind::TcpService]);
         let has_udp = has(&[ConfigObjectKind::UdpRouter, ConfigObjectKind::UdpService]);
@@ -163,7 +170,7 @@ impl DefaultsBuilder<'_> {
             self.complete_services(ConfigObjectKind::UdpService);
             self.complete_udp_routers();
         }
-        if has_http || !(has_tcp || has_udp) {
+        if has_http || !(has_tcp || has_udp || names_layer4_router) {
             self.complete_services(ConfigObjectKind::Service);
             self.complete_routers(default_rule);
         }

@@ -105,6 +105,9 @@ fn leftover_label_without_a_router_name_only_warns() {
         );
         check_with(&Settings::default(), &containers, expected.clone(), &[&warning]);
     }
+    let only_tcp = [container("a", &["traefik.tcp.routers.entrypoints=database"])];
+    let sources = reader(&Settings::default(), &only_tcp).translate().sources;
+    assert!(!has_routers(sources[0].content.as_ref().expect("content")));
     for mistake in ["http.routers.middlewares", "http.router.entrypoints", "http.routers..tls"] {
         let containers = [container("a", &[rule, &format!("traefik.{mistake}=login")])];
         let sources = reader(&Settings::default(), &containers).translate().sources;
