@@ -29,6 +29,15 @@ pub(super) enum Confirmation {
 
 /// Seconds after a failure in which no session waits for the identity provider.
 const OUTAGE_BACKOFF_SECONDS: u64 = 5;
+/// The responses to `prompt=none` that say nothing about the account (OpenID Connect Core, 3.1.2.6).
+/// The last is that of a provider that does not know the parameter.
+const INTERACTION_ERRORS: [&str; 5] = [
+    "login_required",
+    "interaction_required",
+    "consent_required",
+    "account_selection_required",
+    "invalid_request",
+];
 
 impl Oidc {
     /// Returns `false` if the session has ended. `is_optional` means that the request needs none.
@@ -49,7 +58,7 @@ impl Oidc {
                     return Ok(true);
                 }
                 let is_silent = interstitial::may_be_frame(&exchange.request);
-                if is_silent && !self.can_confirm_silently(exchange, origin, session) {
+                if is_silent && self.is_postponed(exchange, origin, session) {
                     return Ok(true);
                 }
                 let prompt = is_silent.then(|| Prompt::Silent(session_mark(session)));
@@ -95,7 +104,7 @@ impl Oidc {
         origin: &RequestOrigin,
         error: &str,
     ) {
-        if !matches!(error, "temporarily_unavailable" | "server_error")
+        if !is_outage(error)
             && let Ok(Some(session)) = self.sessions.load(exchange, origin).await
             && let Err(error) = self.sessions.revoke(exchange, &session).await
         {
@@ -115,20 +124,26 @@ impl Oidc {
         cookie.set_cookie_headers(session_mark, 0, origin.is_https).unwrap_or_default()
     }
 
+    /// Returns `true` if the callback of a silent attempt neither confirms nor ends the session.
+    pub(super) fn is_inconclusive(&self, error: Option<&str>) -> bool {
+        let Some(error) = error else {
+            // With `prompt=login`, the operator wants no new session without a password.
+            let mut prompts = self.settings.auth_params.iter().filter(|(name, _)| name == "prompt");
+            return prompts.any(|(_, value)| value.split(' ').any(|prompt| prompt == "login"));
+        };
+        is_outage(error) || INTERACTION_ERRORS.contains(&error)
+    }
+
     /// The cookie needs no seal, because a client can avoid any confirmation with other headers.
-    fn can_confirm_silently(
+    fn is_postponed(
         &self,
         exchange: &Exchange,
         origin: &RequestOrigin,
         session: &UserSession,
     ) -> bool {
-        let requires_password = self.settings.auth_params.iter().any(|(name, value)| {
-            name == "prompt" && value.split(' ').any(|prompt| prompt == "login")
-        });
         let cookies = Vec::from_iter(exchange.request.headers.get_all(COOKIE));
         let cookie = origin.cookie_settings(&self.sessions.postponement_cookie);
-        let postponed = cookie.read_values(cookies.into_iter(), origin.is_https);
-        !requires_password && !postponed.contains(&session_mark(session))
+        cookie.read_values(cookies.into_iter(), origin.is_https).contains(&session_mark(session))
     }
 
     /// Frames do not count, because identity providers refuse to load in them.
@@ -148,10 +163,8 @@ impl Oidc {
     }
 }
 
-/// Returns `true` if the `error` of a silent attempt says nothing about the account. Besides
-/// `login_required` and its siblings, providers without `prompt=none` return errors of their own.
-pub(super) fn is_inconclusive(error: &str) -> bool {
-    error != "access_denied"
+fn is_outage(error: &str) -> bool {
+    matches!(error, "temporarily_unavailable" | "server_error")
 }
 
 /// Identifies a session without revealing its ID.

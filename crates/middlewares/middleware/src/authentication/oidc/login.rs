@@ -10,7 +10,7 @@ use http::header::{COOKIE, HeaderValue, LOCATION, SET_COOKIE};
 use http::{Method, StatusCode};
 use util::html;
 
-use super::confirmation::{Confirmation, is_inconclusive};
+use super::confirmation::Confirmation;
 use super::endpoint_urls::{RequestOrigin, same_origin_path};
 use super::{Oidc, is_page_navigation};
 use crate::authentication::error_responses::{mark_uncacheable, service_unavailable};
@@ -170,7 +170,7 @@ impl Oidc {
         let browser = browser.filter(|it| attempt.is_bound_to(cipher, scope, it));
         let error = find_parameter(&query, "error");
         if let Some(session) = &attempt.silent_for
-            && (browser.is_none() || error.as_deref().is_some_and(is_inconclusive))
+            && (browser.is_none() || self.is_inconclusive(error.as_deref()))
         {
             let cookies = [done, self.postpone_confirmation(origin, session)].concat();
             return self.return_with_session(&return_url, cookies);
