@@ -77,7 +77,8 @@ impl Geoblock {
                 ttl.map(Duration::from_secs).or(month),
                 context,
             )?;
-            GeoIpSource::Service(Box::new(service))
+            let allows_on_timeout = it.ignore_api_timeout || it.ignore_api_failures;
+            GeoIpSource::Service(Box::new(service.with_skipping(allows_on_timeout)))
         } else {
             GeoIpSource::File(geoip_database::load_and_watch(&it.database_file_path, context)?)
         };
@@ -277,8 +278,12 @@ mod tests {
         };
         let slow_client = &fixture::SILENT_PATH[1..];
         assert!(is_admitted(slow_client).await && is_admitted(slow_client).await);
-        let both = tokio::join!(is_admitted(slow_client), is_admitted("203.0.113.9"));
-        assert_eq!(both, (true, false));
+        let start = tokio::time::Instant::now();
+        let others = async {
+            assert!(is_admitted(slow_client).await && !is_admitted("203.0.113.9").await);
+            assert_eq!(start.elapsed(), Duration::ZERO, "only the probe waits");
+        };
+        assert!(tokio::join!(biased; is_admitted(slow_client), others).0);
     }
 
     #[tokio::test]

@@ -1,13 +1,16 @@
 //! Client and cache for a GeoIP web service.
 
+use std::hash::BuildHasher;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use balance::counter_table::{CounterTable, EvictionPolicy};
 use exchange::{Exchange, MiddlewareBuildContext, SharedMiddlewareState};
+use foldhash::fast::FixedState;
 use http::Method;
 use util::url::locate_authority;
+use util::{ProbeGate, SetAssociativeTable};
 
 use super::country::CountryCode;
 use crate::external_service::{ExternalService, ExternalServiceError};
@@ -21,7 +24,12 @@ pub(super) struct GeoIpService {
     /// Cache TTL in seconds.
     cache_ttl_seconds: u32,
     cache: Arc<LookupCache>,
+    /// The addresses whose last lookup has timed out, if requests then pass. Each has its own gate,
+    /// so that its slow lookups admit no other address unchecked.
+    slow_addresses: Option<SlowAddresses>,
 }
+
+type SlowAddresses = SetAssociativeTable<(IpAddr, Arc<ProbeGate>), 256, 4>;
 
 /// Cache of lookup results. It survives reloads.
 struct LookupCache {
@@ -79,7 +87,13 @@ impl GeoIpService {
             cache_ttl_seconds: ttl
                 .map_or(u32::MAX, |it| u32::try_from(it.as_secs()).unwrap_or(u32::MAX)),
             cache: context.get_or_create_state(&format!("countries {api} {length_max}"), make)?,
+            slow_addresses: None,
         })
+    }
+
+    /// If requests pass after a timeout, lets only one per address wait for a frozen service.
+    pub(super) fn with_skipping(self, is_optional: bool) -> Self {
+        Self { slow_addresses: is_optional.then(SlowAddresses::default), ..self }
     }
 
     /// Returns the cached result for an address, and whether it is still fresh.
@@ -103,7 +117,7 @@ impl GeoIpService {
         if let Some((said, true)) = known {
             return said;
         }
-        let said = self.fetch_country(exchange, address).await;
+        let said = self.fetch_unless_frozen(exchange, address).await;
         let country = match said {
             LookupResult::Country(country) => country.to_u16(),
             LookupResult::Unknown => 0,
@@ -114,6 +128,24 @@ impl GeoIpService {
         let number = u64::from(now) << 16 | u64::from(country);
         self.cache.country_by_ip.update(&address, |_| Some(number));
         said
+    }
+
+    async fn fetch_unless_frozen(&self, exchange: &Exchange, address: IpAddr) -> LookupResult {
+        let Some(table) = &self.slow_addresses else {
+            return self.fetch_country(exchange, address).await;
+        };
+        let hash = FixedState::default().hash_one(address) as usize;
+        let known = table.find_map(hash, |(it, gate)| (*it == address).then(|| Arc::clone(gate)));
+        let gate = known.clone().unwrap_or_default();
+        let Some(call) = gate.enter(true, Instant::now()) else { return LookupResult::Late };
+        let result = self.fetch_country(exchange, address).await;
+        if result == LookupResult::Late {
+            call.record_timeout(Instant::now());
+            table.replace(hash, |(it, _)| *it == address, Some((address, Arc::clone(&gate))));
+        } else if known.is_some() {
+            table.replace(hash, |(it, _)| *it == address, None);
+        }
+        result
     }
 
     async fn fetch_country(&self, exchange: &Exchange, address: IpAddr) -> LookupResult {
