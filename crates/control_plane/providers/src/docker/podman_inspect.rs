@@ -43,9 +43,9 @@ struct State {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct HealthState {
+pub(super) struct HealthState {
     #[serde(deserialize_with = "null_as_default")]
-    status: String,
+    pub(super) status: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

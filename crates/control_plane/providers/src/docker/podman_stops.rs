@@ -11,7 +11,8 @@ use serde::Deserialize;
 
 use super::container::Container;
 use super::daemon::DockerClient;
-use super::podman_inspect::inspect_all;
+use super::podman_inspect::{HealthState, inspect_all};
+use crate::label_routes::null_as_default;
 
 /// By container ID.
 #[derive(Default)]
@@ -34,6 +35,8 @@ struct State {
     stopped_by_user: bool,
     #[serde(rename = "OOMKilled")]
     oom_killed: bool,
+    #[serde(deserialize_with = "null_as_default")]
+    health: HealthState,
 }
 
 impl PodmanStops {
@@ -71,12 +74,16 @@ impl PodmanStops {
     }
 }
 
-/// Returns the containers that have `StoppedByUser`. A failed query shows no stop.
+/// Returns the containers that have `StoppedByUser` and no sign of a failure. A failed query shows no stop.
 async fn find_flagged<'a>(daemon: &DockerClient, ids: Vec<&'a str>) -> Vec<&'a str> {
-    let has_flag = |LibpodInspect { state }| state.stopped_by_user && !state.oom_killed;
+    let has_flag = |LibpodInspect { state }| {
+        // `--health-on-failure` lets Podman itself stop an unhealthy container.
+        let has_failed = state.oom_killed || state.health.status == "unhealthy";
+        state.stopped_by_user && !has_failed
+    };
     let responses = inspect_all(daemon, "/libpod/containers", ids).await.into_iter();
     responses.filter_map(|(id, response)| response.is_ok_and(has_flag).then_some(id)).collect()
 }
 
-/// SIGINT and SIGTERM. Not SIGKILL, because `--health-on-failure=kill` sets the flag too.
+/// SIGINT and SIGTERM. SIGKILL has too many other causes.
 const SIGNAL_EXIT_CODES: [i32; 2] = [130, 143];

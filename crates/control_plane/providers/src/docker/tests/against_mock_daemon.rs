@@ -255,7 +255,8 @@ async fn check_exit(engine: &str, events: &[&str], flags: [bool; 2], code: i32, 
     assert_eq!(next(&mut running).await.0, ["a"]);
     let exited = with(local("a"), "State", json!("exited"));
     let exited = with(exited, "Status", json!(format!("Exited ({code}) 1 second ago")));
-    let state = json!({"StoppedByUser": flags[1]});
+    let health = if events.contains(&"health_status") { "unhealthy" } else { "" };
+    let state = json!({"StoppedByUser": flags[1], "Health": {"Status": health}});
     *daemon.containers.lock().expect("no panic") = answers(exited.clone(), state.clone(), &[]);
     for event in events.iter().chain(&["die"]) {
         daemon.tell(event, json!({"ID": "id-of-a", "Attributes": {"exitCode": code.to_string()}}));
@@ -281,6 +282,7 @@ async fn podman_is_asked_whether_an_exit_was_a_stop() {
         check_exit(PODMAN, &[], [false, false], code, true).await;
     }
     check_exit("Engine", &[], [false, true], 143, true).await;
+    check_exit(PODMAN, &["health_status"], [false, true], 143, true).await;
     // The next start clears the flag.
     check_exit(PODMAN, &["restart"], [false, false], 143, false).await;
     // A reload by signal has set the flag, also one before the provider started.
