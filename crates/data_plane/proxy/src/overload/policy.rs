@@ -69,10 +69,9 @@ pub(super) struct MemoryPolicy {
     uncounted_bytes: u64,
     uncounted_bytes_before: u64,
     uncounted_bytes_before_reload: u64,
+    free_bytes_before_reload: u64,
     /// The size of a running reload, and when its memory is back at the latest.
     reload: Option<(u64, Instant)>,
-    /// How far that reload has gone from the usual mark for aborts to the lowered one.
-    reload_depth: f64,
     services: HashMap<usize, ServiceState>,
     connection_ceiling: Option<usize>,
     /// When it was, and the least that the process has held since.
@@ -98,8 +97,6 @@ struct Marks {
     first_refusal: u64,
     pause: u64,
     abort: u64,
-    /// `abort`, without what a running reload may borrow.
-    abort_at_rest: u64,
 }
 
 impl Decision {
@@ -136,8 +133,8 @@ impl MemoryPolicy {
         let blame = Blame::new(holdings, free_bytes, lost_bytes, uncounted_gain);
         self.move_ceilings(&sample, &marks, room / SMALL_SERVICE_DIVISOR, &blame);
         let mut abort_orders = self.plan_aborts(&sample, traffic_bytes, &marks, &blame);
-        if self.reload.is_some() && traffic_bytes >= USEFUL_BYTES {
-            self.make_way_for_reload(free_bytes, &marks, &mut abort_orders);
+        if self.is_reload_short(free_bytes, &marks) && traffic_bytes >= USEFUL_BYTES {
+            self.make_way_for_reload(&mut abort_orders);
         }
         self.connection_ceiling = (free_bytes < marks.pause)
             .then(|| self.connection_ceiling.unwrap_or(sample.connections + SPARE_CONNECTIONS));
@@ -161,7 +158,7 @@ impl MemoryPolicy {
         self.reload.take_if(|(_, ends_at)| *ends_at <= sample.now);
         if self.reload.is_none() {
             self.uncounted_bytes_before_reload = self.uncounted_bytes;
-            self.reload_depth = 0.0;
+            self.free_bytes_before_reload = sample.memory.free_bytes;
         }
         let running = sample.reload.running_bytes.map(|bytes| (bytes, sample.now + SETTLE_TIME));
         self.reload = self.reload.max(running);
@@ -202,7 +199,6 @@ impl MemoryPolicy {
             first_refusal: lowered(refusal),
             pause: lowered(room / PAUSE_DIVISOR),
             abort: lowered(abort),
-            abort_at_rest: abort,
         }
     }
 
@@ -295,24 +291,22 @@ impl MemoryPolicy {
         victims().map(|(id, service)| (*id, order(service))).collect()
     }
 
-    /// Aborts the waiting requests of refused services: the first at the usual mark, and the last at
-    /// the lowered one. A reload takes what is left after that faster than aborts return memory.
-    fn make_way_for_reload(
-        &mut self,
-        free_bytes: u64,
-        marks: &Marks,
-        orders: &mut HashMap<usize, AbortOrder>,
-    ) {
-        let deficit = marks.abort_at_rest.saturating_sub(free_bytes);
-        let depth = (deficit as f64 / (marks.abort_at_rest - marks.abort).max(1) as f64).min(1.0);
-        if depth <= self.reload_depth {
-            return;
+    /// At the mark for aborts, a large reload takes the rest faster than they return memory. So if
+    /// it is not expected to fit, its shortage begins earlier. The estimate alone aborts nothing.
+    fn is_reload_short(&self, free_bytes: u64, marks: &Marks) -> bool {
+        let Some((estimated_bytes, _)) = self.reload else { return false };
+        match estimated_bytes <= self.free_bytes_before_reload {
+            true => free_bytes < marks.abort,
+            false => free_bytes < marks.refusal / OVERSIZED_RELOAD_DIVISOR,
         }
-        let share = (depth - self.reload_depth) / (1.0 - self.reload_depth);
-        self.reload_depth = depth;
+    }
+
+    /// Aborts all waiting requests of refused services. They share their pages, so the allocator
+    /// returns almost nothing for a part of them.
+    fn make_way_for_reload(&self, orders: &mut HashMap<usize, AbortOrder>) {
         for (id, _) in self.services.iter().filter(|(_, service)| service.was_refused) {
-            let waiting = AbortOrder { share, takes_large: false, takes_waiting: true };
-            orders.entry(*id).and_modify(|it| it.share = it.share.max(share)).or_insert(waiting);
+            let waiting = AbortOrder { share: 1.0, takes_large: false, takes_waiting: true };
+            orders.entry(*id).or_insert(waiting);
         }
     }
 }
@@ -347,6 +341,8 @@ const PAUSE_DIVISOR: u64 = 7;
 const ABORT_DIVISOR: u64 = 10;
 /// A running reload lowers the marks at most to this part, because traffic can still grow.
 const RELOADING_DIVISOR: u64 = 4;
+/// A reload that is not expected to fit is short of memory with less of the reserve left.
+const OVERSIZED_RELOAD_DIVISOR: u64 = 2;
 /// An abort frees this part of its mark more than is missing, and growth by as much repeats it.
 const ABORT_SLACK_DIVISOR: u64 = 8;
 /// With more of the mark missing, aborts repeat without growth: another process may need the rest.

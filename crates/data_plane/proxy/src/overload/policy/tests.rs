@@ -311,25 +311,26 @@ fn a_reload_at_capacity_has_room_and_aborts_nothing() {
 }
 
 #[test]
-fn a_reload_aborts_as_many_waiting_requests_as_it_needs_if_they_were_refused_before() {
-    let check = |arrivals, reload_mib, expected_percent: std::ops::Range<usize>| {
+fn a_reload_that_runs_short_aborts_the_waiting_requests_of_a_site_that_was_refused() {
+    let check = |arrivals, estimated_mib, reload_mib, expected| {
         let mut container = Container::start(128, 40);
         container.sites[CHAT].is_hung = true;
         container.reload.parse_bytes_max = 30 * MIB;
         container.run(400, [arrivals, 0]);
-        let waiting_count = container.sites[CHAT].in_flight;
-        container.reload.running_bytes = Some(100 * MIB);
+        container.reload.running_bytes = Some(estimated_mib * MIB);
         for _ in 0..reload_mib {
             container.resting_bytes += MIB;
             container.run(1, [0, 0]);
         }
-        let percent = 100 * container.sites[CHAT].aborted / waiting_count;
-        assert!(expected_percent.contains(&percent), "{percent} %");
+        let Site { aborted, in_flight, .. } = container.sites[CHAT];
+        assert_eq!((aborted > 0, in_flight == 0), (expected, expected));
     };
-    check(10, 30, 0..1);
-    check(10, 35, 1..50);
+    check(10, 100, 30, true);
+    // The estimate is too high, or the reload fits into the reserve.
+    check(10, 100, 15, false);
+    check(10, 30, 35, false);
     // Long polls within the capacity.
-    check(5, 47, 0..1);
+    check(5, 100, 47, false);
 }
 
 #[test]
