@@ -12,10 +12,12 @@
 //! - Resources to routers: `translator.rs`; Services without servers: `shortages.rs`
 //! - Ingress, ingress-nginx, Traefik's CRDs, Gateway API: `ingress/`, `nginx/`, `crd/`, `gateway/`
 //! - Writes to the API server: `status.rs`, `managed_objects.rs`
+//! - Without an API server: `manifests.rs` for `ferrovia check`, `in_memory.rs` for tests
 
 mod api;
 mod crd;
 mod gateway;
+mod in_memory;
 mod ingress;
 mod managed_objects;
 mod manifests;
@@ -36,20 +38,26 @@ use ::provider_api::Provider;
 use config::static_config::StaticConfiguration;
 
 use self::api::InformerRegistry;
+use self::in_memory::KubernetesProvider;
+pub use self::in_memory::{InMemoryCluster, InMemoryProviders};
 pub use self::manifests::Manifests;
 
 /// Creates the providers enabled in the static configuration. Providers of the same API server
 /// share their watches.
 pub fn providers_from_config(configuration: &StaticConfiguration) -> Vec<Arc<dyn Provider>> {
-    build_providers(configuration, InformerRegistry::default())
+    upcast(build_providers(configuration, InformerRegistry::default()))
+}
+
+fn upcast(providers: Vec<Arc<dyn KubernetesProvider>>) -> Vec<Arc<dyn Provider>> {
+    providers.into_iter().map(|provider| provider as Arc<dyn Provider>).collect()
 }
 
 fn build_providers(
     configuration: &StaticConfiguration,
     informers: InformerRegistry,
-) -> Vec<Arc<dyn Provider>> {
+) -> Vec<Arc<dyn KubernetesProvider>> {
     let informers = Arc::new(informers);
-    let mut providers: Vec<Arc<dyn Provider>> = Vec::new();
+    let mut providers: Vec<Arc<dyn KubernetesProvider>> = Vec::new();
     let sections = &configuration.providers;
     if let Some(settings) = &sections.kubernetes_ingress {
         providers.push(Arc::new(ingress::new_provider(

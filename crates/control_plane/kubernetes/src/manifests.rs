@@ -106,10 +106,8 @@ impl Manifests {
                 sections.kubernetes_gateway = Some(Default::default());
             }
         }
-        crate::build_providers(
-            &configuration,
-            InformerRegistry::from_manifests(self.objects.clone()),
-        )
+        let informers = InformerRegistry::from_manifests(self.objects.clone());
+        crate::upcast(crate::build_providers(&configuration, informers))
     }
 }
 

@@ -249,6 +249,19 @@ pub(crate) fn evaluate_with_policy(
 }
 
 impl EvaluatedConfig {
+    /// Evaluates the configurations that replace this one, which supplies the last known good
+    /// versions. Labels with conflicting names are not resolved.
+    pub fn evaluate_changes(
+        &self,
+        static_configuration: &StaticConfiguration,
+        updates: &[MergedProviderConfig],
+        built_in: &BuiltInServices,
+    ) -> Self {
+        let (updates, generation) =
+            (Vec::from_iter(updates), self.compiled.snapshot.generation + 1);
+        evaluate_next(static_configuration, &updates, built_in, Some(self), None, generation)
+    }
+
     /// Returns `true` if there is an error in the merge, the TLS settings or a middleware's file.
     /// These need not disable any object.
     pub(crate) fn has_skipped_input(&self) -> bool {

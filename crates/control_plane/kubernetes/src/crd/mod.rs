@@ -32,13 +32,15 @@ use provider_api::{Provider, ProviderContext, ProviderFuture};
 
 use self::translation_units::CrdTranslator;
 use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery};
+use crate::in_memory::{IncrementalTranslation, KubernetesProvider};
 use crate::object_store::Kind;
 use crate::reconcile::{WatchSettings, run_reconciler};
+use crate::translator::TranslationCache;
 
 pub(crate) fn new_provider(
     settings: &Settings,
     informers: &Arc<InformerRegistry>,
-) -> impl Provider {
+) -> impl KubernetesProvider {
     CrdProvider { settings: settings.clone(), informers: Arc::clone(informers) }
 }
 
@@ -67,10 +69,20 @@ impl Provider for CrdProvider {
                 token: settings.token.clone(),
                 ca_file: settings.cert_auth_file_path.clone(),
             },
-            queries: watch_queries(settings),
+            queries: self.queries(),
             throttle_interval: settings.throttle_duration.as_std(),
         };
         Box::pin(run_reconciler(&self.informers, needs, CrdTranslator(settings), context))
+    }
+}
+
+impl KubernetesProvider for CrdProvider {
+    fn queries(&self) -> Vec<WatchQuery> {
+        watch_queries(&self.settings)
+    }
+
+    fn new_translation(&self) -> Box<dyn IncrementalTranslation + '_> {
+        Box::new(TranslationCache::new(CrdTranslator(&self.settings)))
     }
 }
 

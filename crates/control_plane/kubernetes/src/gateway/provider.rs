@@ -9,14 +9,16 @@ use provider_api::{Provider, ProviderContext, ProviderFuture};
 use super::entry_points::EntryPoints;
 use super::{GatewayTranslator, certificates};
 use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery, discover_replica_query};
+use crate::in_memory::{IncrementalTranslation, KubernetesProvider};
 use crate::object_store::Kind;
 use crate::reconcile::{WatchSettings, run_rate_limited};
+use crate::translator::TranslationCache;
 
 pub(crate) fn new_provider(
     configuration: &StaticConfiguration,
     settings: &Settings,
     informers: &Arc<InformerRegistry>,
-) -> impl Provider {
+) -> impl KubernetesProvider {
     let translator = GatewayTranslator {
         settings: settings.clone(),
         entry_points: EntryPoints::new(configuration),
@@ -53,7 +55,7 @@ impl Provider for GatewayProvider {
                 token: settings.token.clone(),
                 ca_file: settings.cert_auth_file_path.clone(),
             },
-            queries: watch_queries(settings, self.translator.crd_settings.as_ref()),
+            queries: self.queries(),
             throttle_interval: settings.throttle_duration.as_std(),
         };
         let pace = TokenBucket::per_second(settings.qps, settings.burst);
@@ -67,6 +69,16 @@ impl Provider for GatewayProvider {
             }
             run_rate_limited(pace, &self.informers, needs, &self.translator, context).await
         })
+    }
+}
+
+impl KubernetesProvider for GatewayProvider {
+    fn queries(&self) -> Vec<WatchQuery> {
+        watch_queries(&self.translator.settings, self.translator.crd_settings.as_ref())
+    }
+
+    fn new_translation(&self) -> Box<dyn IncrementalTranslation + '_> {
+        Box::new(TranslationCache::new(&self.translator))
     }
 }
 

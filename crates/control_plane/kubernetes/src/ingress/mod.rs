@@ -15,11 +15,12 @@ use serde_json::{Value, json};
 
 use self::precedence::OverlappingRoutes;
 use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery};
+use crate::in_memory::{IncrementalTranslation, KubernetesProvider};
 use crate::object_store::{ClusterView, Kind, Object, load_certificate};
 use crate::published_addresses;
 use crate::reconcile::{WatchSettings, run_reconciler};
 use crate::status::{DesiredStatus, StatusUpdate};
-use crate::translator::{TranslationOutput, Translator};
+use crate::translator::{TranslationCache, TranslationOutput, Translator};
 
 /// Creates the provider. `crd` has the settings of the CRD provider, if it is enabled; Ingresses
 /// may reference its middlewares.
@@ -27,7 +28,7 @@ pub(crate) fn new_provider(
     settings: &Settings,
     crd: Option<&KubernetesCrd>,
     informers: &Arc<InformerRegistry>,
-) -> impl Provider {
+) -> impl KubernetesProvider {
     IngressProvider {
         settings: settings.clone(),
         crd_settings: crd.cloned(),
@@ -61,10 +62,20 @@ impl Provider for IngressProvider {
                 token: settings.token.clone(),
                 ca_file: settings.cert_auth_file_path.clone(),
             },
-            queries: watch_queries(settings, self.crd_settings.as_ref()),
+            queries: self.queries(),
             throttle_interval: settings.throttle_duration.as_std(),
         };
         Box::pin(run_reconciler(&self.informers, needs, IngressTranslator(settings), context))
+    }
+}
+
+impl KubernetesProvider for IngressProvider {
+    fn queries(&self) -> Vec<WatchQuery> {
+        watch_queries(&self.settings, self.crd_settings.as_ref())
+    }
+
+    fn new_translation(&self) -> Box<dyn IncrementalTranslation + '_> {
+        Box::new(TranslationCache::new(IngressTranslator(&self.settings)))
     }
 }
 

@@ -36,17 +36,18 @@ use self::hosts::{Host, Ingress};
 use self::middlewares::MiddlewareBuilder;
 use self::names::unique_name;
 use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery};
+use crate::in_memory::{IncrementalTranslation, KubernetesProvider};
 use crate::ingress::spec;
 use crate::object_store::{ClusterView, Kind, load_certificate};
 use crate::reconcile::{WatchSettings, run_reconciler};
 use crate::status::{DesiredStatus, StatusUpdate};
-use crate::translator::{TranslationOutput, Translator};
+use crate::translator::{TranslationCache, TranslationOutput, Translator};
 
 pub(crate) fn new_provider(
     settings: &Settings,
     configuration: &StaticConfiguration,
     informers: &Arc<InformerRegistry>,
-) -> impl Provider {
+) -> impl KubernetesProvider {
     let static_context = StaticContext::new(configuration);
     NginxProvider { settings: settings.clone(), static_context, informers: Arc::clone(informers) }
 }
@@ -101,11 +102,24 @@ impl Provider for NginxProvider {
                 token: settings.token.clone(),
                 ca_file: settings.cert_auth_file_path.clone(),
             },
-            queries: watch_queries(settings),
+            queries: self.queries(),
             throttle_interval: settings.throttle_duration.as_std(),
         };
         let translator = NginxTranslator { settings, static_context: &self.static_context };
         Box::pin(run_reconciler(&self.informers, needs, translator, context))
+    }
+}
+
+impl KubernetesProvider for NginxProvider {
+    fn queries(&self) -> Vec<WatchQuery> {
+        watch_queries(&self.settings)
+    }
+
+    fn new_translation(&self) -> Box<dyn IncrementalTranslation + '_> {
+        Box::new(TranslationCache::new(NginxTranslator {
+            settings: &self.settings,
+            static_context: &self.static_context,
+        }))
     }
 }
 
