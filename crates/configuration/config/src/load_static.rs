@@ -371,6 +371,7 @@ fn decode_and_validate(
         diagnostics.extend(validate::validate(configuration, node));
     }
     diagnostics.extend(unsupported::unsupported_warnings(node));
+    diagnostics.extend(access_lists::empty_namespace_warnings(node));
     commercial_editions::report_missing_features(root, &mut diagnostics);
     if diagnostics.iter().any(Diagnostic::is_error) {
         configuration = None;

@@ -51,6 +51,19 @@ fn empty_flag_or_variable_allows_nothing() {
     check(&[], &options.map(|(name, value)| (variable(name), value.to_owned())));
 }
 
+#[test]
+fn empty_list_of_namespaces_still_allows_all_but_warns() {
+    let directory = TempDir::new("emptied-lists");
+    for provider in ["kubernetesIngress", "kubernetesCRD", "kubernetesGateway"] {
+        for (list, expected) in [("[]", &["empty-key"][..]), ("[shop]", &[])] {
+            let text = format!("providers: {{{provider}: {{crossProviderNamespaces: {list}}}}}");
+            let flag = format!("--configFile={}", directory.write("static.yml", text));
+            let loaded = load_without_search(&[flag], &[]);
+            assert_eq!(Vec::from_iter(loaded.diagnostics.iter().map(|it| it.code)), expected);
+        }
+    }
+}
+
 #[track_caller]
 fn check(flags: &[String], variables: &[(String, String)]) {
     let loaded = load_without_search(flags, variables);

@@ -3,6 +3,7 @@
 //! The decoder ignores a key without a value, which would lift a limit. An error is no better: a
 //! reload would keep the revoked entry, and a restart would stop all sites.
 
+use crate::Diagnostic;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 
 /// Replaces each access list that has no entry with `""`, which decodes as an empty list.
@@ -12,6 +13,20 @@ pub(super) fn normalize_emptied(root: &ConfigTreeNode) -> ConfigTreeNode {
         normalize_at(&mut root, path);
     }
     root
+}
+
+/// Warns about each `crossProviderNamespaces` without an entry. It allows all namespaces, as it does
+/// in Traefik, whose manual says that it allows none.
+pub(super) fn empty_namespace_warnings(root: &ConfigTreeNode) -> impl Iterator<Item = Diagnostic> {
+    ["kubernetesIngress", "kubernetesCRD", "kubernetesGateway"].into_iter().filter_map(|provider| {
+        let path = format!("providers.{provider}.crossProviderNamespaces");
+        let is_list = |node: &&ConfigTreeNode| node.value != ConfigTreeValue::Null;
+        let node = root.get_path(&path).filter(is_list).filter(|node| is_blank(node))?;
+        let message = format!("{path} is empty, so all namespaces may reference other providers");
+        let hint = "list the namespaces that may; to allow none, list one that does not exist";
+        let warning = Diagnostic::warning("empty-key", message).with_hint(hint);
+        Some(warning.with_location(Some(node.location.clone())))
+    })
 }
 
 fn normalize_at(node: &mut ConfigTreeNode, path: &[&str]) {
