@@ -256,7 +256,12 @@ mod tests {
     use crate::fixture;
 
     fn places(amount: i64, report_only: bool) -> InFlightLimiter {
-        let settings = config::dynamic::InFlightReq { amount, source_criterion: None, report_only };
+        let settings = config::dynamic::InFlightReq {
+            amount,
+            source_criterion: None,
+            report_only,
+            ..Default::default()
+        };
         let limit = InFlightReq::new(&"m@file".into(), &settings).expect("valid settings");
         InFlightLimiter::new(Arc::new(limit))
     }

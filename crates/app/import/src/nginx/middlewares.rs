@@ -71,6 +71,7 @@ impl Reader<'_> {
                 amount: line.word(2).parse().unwrap_or(1),
                 source_criterion: source.or_else(|| Some(by_ip(peer))),
                 report_only,
+                ..InFlightReq::default()
             };
             return Some(MiddlewareStep::new("not-too-many", options, &line.span));
         }

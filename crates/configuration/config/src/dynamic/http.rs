@@ -67,10 +67,20 @@ pub struct Router {
     /// set them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub responding_timeouts: Option<RouterRespondingTimeouts>,
+    /// Internal: how specific the rule's hostnames are. Among the matching routers of a provider,
+    /// only those of the highest rank compete by priority. 0: the router always competes.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub host_rank: u8,
     /// Internal: the router is only partly valid and fails closed.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "is_false")]
     pub is_unreadable: bool,
+}
+
+impl Router {
+    /// The `host_rank` of exact hostnames, which yield to no other.
+    pub const EXACT_HOST_RANK: u8 = u8::MAX;
 }
 
 /// A router's timeouts. Both start when the router receives the request.

@@ -262,6 +262,10 @@ pub struct Server {
     /// several addresses. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resolve: Option<DnsDiscovery>,
+    /// Internal: the server is shutting down, and keeps its sticky clients despite its weight of 0.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_false")]
+    pub is_terminating: bool,
     /// The IPs that the control plane has resolved, one per server.
     #[serde(skip)]
     pub addresses: Option<Vec<super::DiscoveredServer>>,

@@ -148,6 +148,7 @@ impl ServerLabels {
                     max_connections,
                     resolve,
                     health_check,
+                    is_terminating: false,
                     addresses,
                 }];
                 Some(LabelEndpoint { scheme: scheme.unwrap_or_default(), port })

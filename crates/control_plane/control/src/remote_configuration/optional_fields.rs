@@ -75,14 +75,20 @@ pub(super) fn attach(configuration: &mut Value, fields: Vec<(Vec<String>, Value)
     unknown
 }
 
-/// Without these fields a node serves an object as its release always did. None may decide access.
+/// Without these fields a node serves an object as its release always did. None may be a guard.
+/// Without `hostRank`, it orders routers by priority alone, as Traefik does.
 const PATTERNS: &[&str] = &[
+    "http.middlewares.*.inFlightReq.limitGroup",
+    "http.middlewares.*.rateLimit.limitGroup",
     "http.middlewares.*.retry.intervalIsMinimum",
     "http.middlewares.*.retry.retryUnanswered",
+    "http.middlewares.*.waf.collectionScope",
+    "http.routers.*.hostRank",
     "http.routers.*.respondingTimeouts",
     "http.serversTransports.*.forwardingTimeouts.attemptTimeout",
     "http.serversTransports.*.forwardingTimeouts.readTimeout",
     "http.serversTransports.*.forwardingTimeouts.writeTimeout",
+    "http.services.*.loadBalancer.servers.*.isTerminating",
     "http.services.*.loadBalancer.servers.*.zone",
     "http.services.*.loadBalancer.sticky.cookie.maxLife",
     "http.services.*.mirroring.mirrors.*.fraction",
@@ -108,14 +114,20 @@ mod tests {
         let timeouts = json!({"attemptTimeout": "1s", "readTimeout": "2s", "writeTimeout": "3s"});
         let zoned = json!({"loadBalancer": {"servers": [{"zone": "east"}]}});
         let mut all = providers(json!({
-            "routers": {"a.b/~": {"rule": "Path(`/`)", "respondingTimeouts": {"writeTimeout": "1s"}}},
-            "middlewares": {"m": {"retry": {"intervalIsMinimum": true, "retryUnanswered": true}}},
+            "routers": {"a.b/~": {"rule": "Path(`/`)", "respondingTimeouts": {"writeTimeout": "1s"}, "hostRank": 1}},
+            "middlewares": {
+                "m": {"retry": {"intervalIsMinimum": true, "retryUnanswered": true}},
+                "n": {"inFlightReq": {"limitGroup": "a"}},
+                "o": {"rateLimit": {"limitGroup": "b"}},
+                "p": {"waf": {"collectionScope": {"name": "shop"}}},
+            },
             "serversTransports": {"t": {"forwardingTimeouts": timeouts}},
             "services": {
                 "a": {"loadBalancer": sticky},
                 "b": {"weighted": sticky},
                 "c": {"mirroring": {"mirrors": [mirror]}},
                 "d": zoned,
+                "e": {"loadBalancer": {"servers": [{"isTerminating": true}]}},
             },
         }));
         for protocol in ["tcp", "udp"] {

@@ -36,6 +36,10 @@ pub struct RateLimit {
     /// Traefik.
     #[serde(skip_serializing_if = "is_false")]
     pub report_only: bool,
+    /// Internal: all routers whose limits have this name share their counters.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub limit_group: String,
 }
 
 impl Default for RateLimit {
@@ -48,6 +52,7 @@ impl Default for RateLimit {
             redis: None,
             deny_on_error: None,
             report_only: false,
+            limit_group: String::new(),
         }
     }
 }
@@ -141,6 +146,10 @@ pub struct InFlightReq {
     /// Dry run: only logs how many requests would be rejected. Default: false. Not in Traefik.
     #[serde(skip_serializing_if = "is_false")]
     pub report_only: bool,
+    /// Internal: all routers whose limits have this name share their counters.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub limit_group: String,
 }
 
 /// Request and response buffering, with body size limits.

@@ -60,7 +60,7 @@ pub use self::responses::{
     RewriteLocation,
 };
 pub use self::site_features::SiteFeature;
-pub use self::waf::{Waf, WafBodyLimit, WafExclusion};
+pub use self::waf::{Waf, WafBodyLimit, WafCollectionScope, WafExclusion};
 
 use super::{
     Badger, Blockpath, Cloudflarewarp, Crowdsec, Denyip, Fail2ban, Geoblock, GeoblockFile,

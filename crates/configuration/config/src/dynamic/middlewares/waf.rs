@@ -39,6 +39,20 @@ pub struct Waf {
     /// other rules. Example: `['SecRuleRemoveById 920350']`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directives: Vec<String>,
+    /// Internal: a tenant's own values in the persistent collections.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub collection_scope: Option<WafCollectionScope>,
+}
+
+/// Values in the persistent collections that only one tenant's WAFs see. They hide shared values.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct WafCollectionScope {
+    /// The tenant, such as a Kubernetes namespace.
+    pub name: String,
+    /// Whether this WAF writes the tenant's values instead of the shared ones.
+    pub confines_writes: bool,
 }
 
 impl Default for Waf {
@@ -52,6 +66,7 @@ impl Default for Waf {
             allow: Vec::new(),
             body_limits: Vec::new(),
             directives: Vec::new(),
+            collection_scope: None,
         }
     }
 }
