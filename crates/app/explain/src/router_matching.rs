@@ -45,15 +45,17 @@ pub(crate) fn match_and_record<'s>(
     for entry in listing {
         let name = &*entry.route.name;
         let is_found = found.is_some_and(|found| std::ptr::eq(found, entry));
-        debug_assert_eq!(entry.rule.matches(&view), is_found, "index and rule must agree");
+        debug_assert!(!is_found || entry.rule.matches(&view), "index and rule must agree");
         let refusal = if is_found { None } else { entry.rule.explain_mismatch(&view) };
+        let is_skipped = !is_found && refusal.is_none() && found.is_some();
         explanation.routers.push(RouterStep {
             name: name.to_owned(),
             rule: entry.rule.text().to_owned(),
             priority: entry.priority,
-            matches: refusal.is_none(),
+            matches: refusal.is_none() && !is_skipped,
             why: match refusal {
                 Some(refusal) => refusal.to_string(),
+                None if is_skipped => "its provider has a more specific hostname".to_owned(),
                 None => "matches the request".to_owned(),
             },
             place: config

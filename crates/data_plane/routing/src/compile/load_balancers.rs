@@ -96,6 +96,7 @@ impl<'a> ServiceBuilder<'a> {
                     endpoint: Arc::clone(&server.endpoint),
                     name: Arc::clone(&server.url),
                     weight: settings.weight.unwrap_or(1),
+                    is_terminating: settings.is_terminating,
                     max_connections: settings.max_connections,
                     backup_position: settings.backup.then_some(index),
                     zone: server_pool::parse_zone(&settings.zone),

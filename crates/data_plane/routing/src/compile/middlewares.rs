@@ -1,5 +1,6 @@
 //! Builds HTTP middlewares on first use in a chain.
 
+mod limit_groups;
 mod reuse;
 
 use std::collections::{BTreeMap, HashMap};
@@ -13,6 +14,7 @@ use exchange::{
     ReloadableSource, SharedMiddlewareState, Stage, StageConstructor,
 };
 
+use self::limit_groups::LimitGroups;
 use super::error::CompileError;
 use super::runtime_status::{ExposedMiddlewareState, RuntimeStatus};
 use super::services::ServiceBuilder;
@@ -99,20 +101,14 @@ impl MiddlewareCache {
     /// Returns the stages whose counters can be shared across nodes, under names that are the same
     /// on all nodes.
     pub(crate) fn replicated_states(&self) -> Vec<(String, ReplicatedStateHandle)> {
-        let shared =
-            self.instances.iter().filter(|(_, (_, stage))| stage.replicated_state().is_some());
-        let named = shared.map(|(key, (_, stage))| {
-            (key.stable_name(), ReplicatedStateHandle::Limit(stage.clone()))
-        });
-        named.collect()
+        let shared = self.counting_stages().filter(|(_, stage)| stage.replicated_state().is_some());
+        shared.map(|(name, stage)| (name, ReplicatedStateHandle::Limit(stage.clone()))).collect()
     }
 
     /// Returns the state that a binary upgrade hands over, by instance name.
     pub(crate) fn handover_states(&self) -> Vec<(String, &dyn HandoverState)> {
-        let states = self.instances.iter().filter_map(|(key, (_, stage))| {
-            stage.handover_state().map(|state| (key.stable_name(), state))
-        });
-        states.collect()
+        let stages = self.counting_stages();
+        stages.filter_map(|(name, stage)| Some((name, stage.handover_state()?))).collect()
     }
 }
 
@@ -149,6 +145,7 @@ pub(crate) struct MiddlewareBuilder<'a> {
     previous_cache: &'a MiddlewareCache,
     results: HashMap<String, Result<CachedMiddleware, CompileError>>,
     instances: Instances,
+    limit_groups: LimitGroups,
     /// Shared state by key, from the previous run and this one.
     pub(super) shared_states: HashMap<String, Arc<dyn SharedMiddlewareState>>,
     /// The stack of chains being built, for cycle detection.
@@ -166,6 +163,7 @@ impl<'a> MiddlewareBuilder<'a> {
             previous_cache,
             results: HashMap::new(),
             instances: HashMap::new(),
+            limit_groups: LimitGroups::new(previous_cache),
             shared_states: previous_cache
                 .by_name
                 .values()
@@ -394,7 +392,7 @@ impl<'a> MiddlewareBuilder<'a> {
         let built = built.with_address_check(settings.checks_client_address());
         let built = match built.with_guard(is_guard) {
             BuiltMiddleware::Stage(stage) => Parts::Stage(stage),
-            BuiltMiddleware::PerOwner(constructor) => Parts::PerOwner(constructor),
+            BuiltMiddleware::PerOwner(new) => self.limit_groups.join(name, configured, new),
             BuiltMiddleware::Chain(names) => Parts::Chain(names),
         };
         let settings = Arc::clone(configured);

@@ -19,8 +19,8 @@ use super::services::ServiceBuilder;
 use super::tls_options::{self, CompiledTls, DEFAULT_OPTIONS};
 use super::{CompileInput, cache_partitions};
 use crate::gateway_listener_hostnames::GatewayListenerHostnames;
-use crate::index::IndexedRouter;
 use crate::index::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
+use crate::index::{HostRank, IndexedRouter};
 use crate::rule::{Rule, RuleSyntax};
 use crate::{RouterIndex, RouterTimeouts, Service, provider_of, qualify};
 
@@ -291,7 +291,7 @@ impl<'a> Builder<'_, 'a> {
             info.disable(error.at_field("tls.options"));
             return None;
         }
-        if self.requires_client_cert(requested) && !self.requires_client_cert(DEFAULT_OPTIONS) {
+        if tls_options::default_admits_more(self.input, requested) {
             info.disable(CompileError {
                 message: UNUSED_CLIENT_AUTH_MESSAGE.to_owned(),
                 ..conflict
@@ -300,12 +300,6 @@ impl<'a> Builder<'_, 'a> {
         }
         info.warn(conflict);
         Some(DEFAULT_OPTIONS)
-    }
-
-    /// Returns `true` if the TLS options require a client certificate.
-    fn requires_client_cert(&self, options: &str) -> bool {
-        let options = self.input.configuration.tls.options.get(options);
-        options.is_some_and(|options| options.client_auth.is_required())
     }
 
     fn build_entry(
@@ -408,7 +402,9 @@ impl<'a> Builder<'_, 'a> {
 
     fn build_indexed_router(&self, root: &Root, rule: Arc<Rule>, route: Route) -> IndexedRouter {
         let tie_breaker = (provider_precedence(self.input, &root.name), Arc::clone(&root.name));
+        let is_protected = || self.protected.contains(&root.name, &root.router);
         IndexedRouter {
+            host_rank: HostRank::new(root.router.host_rank, is_protected),
             rule,
             priority: effective_priority(&root.router),
             tie_breaker,

@@ -38,6 +38,7 @@ pub(super) struct MemberSettings {
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) name: Arc<str>,
     pub(super) weight: i64,
+    pub(super) is_terminating: bool,
     pub(super) max_connections: u32,
     /// For a backup, its position in the configuration. All addresses of a hostname share it.
     pub(super) backup_position: Option<usize>,
@@ -55,8 +56,8 @@ impl MemberSettings {
     fn into_member(self, tier: u32, preferred_zone: Option<&str>) -> Member {
         let is_remote = preferred_zone.is_some_and(|zone| !self.is_in_zone(zone));
         let is_backup = self.backup_position.is_some();
-        let Self { endpoint, name, weight, zone, .. } = self;
-        Member { endpoint, name, weight, tier, is_backup, zone, is_remote }
+        let Self { endpoint, name, weight, is_terminating, zone, .. } = self;
+        Member { endpoint, name, weight, is_terminating, tier, is_backup, zone, is_remote }
     }
 }
 

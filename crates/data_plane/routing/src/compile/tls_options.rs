@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use config::Severity;
 use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::ClientAuth;
 use foldhash::{HashMap, HashMapExt};
 use tls::{CertificateStore, DiagnosticSubject, ServerConfigs, ServerSettings, TlsDiagnostic};
 
@@ -115,6 +116,23 @@ fn forget_expired_cas(
         }
     }
     has_expired
+}
+
+/// Returns `true` if the options require a client certificate, and the default ones would admit a
+/// client that they reject.
+pub(super) fn default_admits_more(input: &CompileInput<'_>, options: &str) -> bool {
+    let client_auth = |name: &str| {
+        let client_auth = &input.configuration.tls.options.get(name)?.client_auth;
+        client_auth.is_required().then_some(client_auth)
+    };
+    let Some(own) = client_auth(options) else { return false };
+    client_auth(DEFAULT_OPTIONS).is_none_or(|default| {
+        let verifies = |it: &ClientAuth| it.client_auth_type != "RequireAnyClientCert";
+        let is_as_strict = verifies(default)
+            && default.ca_files.iter().all(|ca| own.ca_files.contains(ca))
+            && own.crl_files.iter().all(|crl| default.crl_files.contains(crl));
+        verifies(own) && !is_as_strict
+    })
 }
 
 /// Returns the qualified name of a router's TLS options.

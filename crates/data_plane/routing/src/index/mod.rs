@@ -12,6 +12,7 @@
 //! A reload clones the index and rebuilds only the buckets of the changed routers' hosts.
 
 mod bucket;
+mod host_ranks;
 mod path_tree;
 pub(crate) mod route;
 mod shadowed_routers;
@@ -25,6 +26,7 @@ use exchange::{ClientConnectionInfo, Request};
 use foldhash::{HashMap, HashMapExt, HashSet};
 
 use self::bucket::{Bucket, HostBuckets};
+pub use self::host_ranks::HostRank;
 pub use self::shadowed_routers::ShadowedRouter;
 use crate::Route;
 use crate::rule::index_key::{HostKey, PathKey};
@@ -40,6 +42,7 @@ pub struct IndexedRouter {
     /// `providers.precedence` (last if unlisted), then the router's name.
     // Traefik: the order of names, and so the winning router, varies between starts.
     pub tie_breaker: (i64, Arc<str>),
+    pub host_rank: HostRank,
     pub route: Arc<Route>,
 }
 
@@ -152,7 +155,7 @@ impl RouterIndex {
         next
     }
 
-    /// Returns the route of the highest-priority router whose rule matches.
+    /// Returns the route of the highest-priority router that matches, and yields to no other.
     pub fn find(
         &self,
         request: &Request,
@@ -161,7 +164,7 @@ impl RouterIndex {
         if self.needs_unknown_address(request, connection) {
             return None;
         }
-        Some(&self.search(&RequestView::new(request, connection)).best_match?.route)
+        Some(&self.select(&RequestView::new(request, connection))?.route)
     }
 
     /// Returns that router's position in [`Self::entries`].
@@ -173,7 +176,7 @@ impl RouterIndex {
         if self.needs_unknown_address(request, connection) {
             return None;
         }
-        Some(self.rank(self.search(&RequestView::new(request, connection)).best_match?))
+        Some(self.rank(self.select(&RequestView::new(request, connection))?))
     }
 
     /// Returns `true` if the client's address is unknown, and would decide which router matches.
@@ -190,7 +193,7 @@ impl RouterIndex {
 
     #[cold]
     fn depends_on_address<'v>(&self, view: &'v RequestView<'v>) -> bool {
-        let best = self.search(view).best_match;
+        let best = self.select(view);
         let buckets = self.buckets_for_host(view.host().trim_end_matches('.'));
         let earlier = buckets.flat_map(Bucket::candidates).filter(|it| it.precedes(best));
         earlier.map(|it| &*it.router).chain(best).any(|it| it.rule.depends_on_address(view))
@@ -203,15 +206,22 @@ impl RouterIndex {
 
     /// Returns the highest-priority router that may match this lowercase hostname.
     pub fn first_for_host(&self, host: &str) -> Option<&IndexedRouter> {
-        let mut first = None;
-        for candidate in
-            self.buckets_for_host(host.trim_end_matches('.')).flat_map(Bucket::candidates)
-        {
-            if candidate.precedes(first) && candidate.router.rule.may_match_host(host) {
-                first = Some(&*candidate.router);
+        let first_among = |accepts: &dyn Fn(&IndexedRouter) -> bool| {
+            let mut first = None;
+            for candidate in
+                self.buckets_for_host(host.trim_end_matches('.')).flat_map(Bucket::candidates)
+            {
+                let router = &*candidate.router;
+                if candidate.precedes(first) && accepts(router) && router.rule.may_match_host(host)
+                {
+                    first = Some(router);
+                }
             }
-        }
-        first
+            first
+        };
+        let first = first_among(&|_| true)?;
+        let more_specific = || first_among(&|other| first.yields_to(other));
+        first.host_rank.can_yield().then(more_specific).flatten().or(Some(first))
     }
 
     /// Looks up a router by its name.
@@ -279,10 +289,20 @@ impl RouterIndex {
     }
 
     #[inline]
-    fn search<'a, 'v>(&'a self, view: &'v RequestView<'v>) -> Search<'a, 'v> {
+    fn select<'a, 'v>(&'a self, view: &'v RequestView<'v>) -> Option<&'a IndexedRouter> {
+        Some(self.apply_host_ranks(view, self.search_among(view, |_| true).best_match?))
+    }
+
+    /// Finds the highest-priority match among the routers that `accepts` selects.
+    #[inline]
+    fn search_among<'a, 'v, F: Fn(&IndexedRouter) -> bool>(
+        &'a self,
+        view: &'v RequestView<'v>,
+        accepts: F,
+    ) -> Search<'a, 'v, F> {
         let host = view.host();
         let name = host.trim_end_matches('.');
-        let mut search = Search::new(view, host.len() - name.len());
+        let mut search = Search::new(view, host.len() - name.len(), accepts);
         self.buckets_for_host(name).for_each(|bucket| {
             bucket.walk(|| view.routing_path(), |candidates| search.add_candidates(candidates));
         });
@@ -292,8 +312,9 @@ impl RouterIndex {
 }
 
 /// The state of one lookup.
-struct Search<'a, 'v> {
+struct Search<'a, 'v, F> {
     view: &'v RequestView<'v>,
+    accepts: F,
     has_canonical_host: bool,
     /// The best match so far.
     best_match: Option<&'a IndexedRouter>,
@@ -303,11 +324,12 @@ struct Search<'a, 'v> {
     list_count: usize,
 }
 
-impl<'a, 'v> Search<'a, 'v> {
+impl<'a, 'v, F: Fn(&IndexedRouter) -> bool> Search<'a, 'v, F> {
     #[inline]
-    fn new(view: &'v RequestView<'v>, trailing_dot_count: usize) -> Self {
+    fn new(view: &'v RequestView<'v>, trailing_dot_count: usize, accepts: F) -> Self {
         Self {
             view,
+            accepts,
             // Rules ignore one trailing dot. With more, each rule must be evaluated.
             has_canonical_host: trailing_dot_count <= 1,
             best_match: None,
@@ -335,7 +357,7 @@ impl<'a, 'v> Search<'a, 'v> {
             if !candidate.precedes(self.best_match) {
                 break;
             }
-            if self.evaluate_candidate(candidate) {
+            if (self.accepts)(&candidate.router) && self.evaluate_candidate(candidate) {
                 self.best_match = Some(&candidate.router);
                 break;
             }

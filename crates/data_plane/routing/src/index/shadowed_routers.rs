@@ -73,7 +73,8 @@ impl RouterIndex {
         let mut visit = |candidates: &'a [Candidate]| {
             let preceding = candidates.iter().take_while(|it| it.precedes(best.or(Some(router))));
             let matching = preceding.take(COMPARISONS_MAX).filter(|other| other.path.matches(path));
-            best = matching.map(|other| &*other.router).find(|other| covers(other)).or(best);
+            let mut matching = matching.map(|other| &*other.router);
+            best = matching.find(|other| !other.yields_to(router) && covers(other)).or(best);
         };
         for bucket in [host, parent, self.any_host.as_ref()].into_iter().flatten() {
             bucket.walk(|| path, &mut visit);

@@ -58,23 +58,25 @@ impl RouterIndex {
         request: &Request,
         connection: &ClientConnectionInfo,
     ) -> Option<&IndexedRouter> {
-        self.search_by_substrings(&RequestView::new(request, connection)).best_match
+        let view = RequestView::new(request, connection);
+        Some(self.apply_host_ranks(&view, self.search_by_substrings(&view).best_match?))
     }
 
     pub(super) fn search_by_substrings<'a, 'v>(
         &'a self,
         view: &'v RequestView<'v>,
-    ) -> Search<'a, 'v> {
+    ) -> Search<'a, 'v, impl Fn(&IndexedRouter) -> bool> {
+        let any_router = |_: &IndexedRouter| true;
         let host = view.host();
         let is_plain = host.is_ascii() && !host.ends_with('.') && view.raw_host() == host;
         let Some(any_host) = self.any_host.as_ref().filter(|_| is_plain) else {
-            return self.search(view);
+            return self.search_among(view, any_router);
         };
         let index =
             self.by_substring.get_or_init(|| Box::new(SubstringIndex::new(any_host.candidates())));
         let named =
             self.hosts.get(host).into_iter().chain(self.wildcards.get_by_parent_domain(host));
-        let mut search = Search::new(view, 0);
+        let mut search = Search::new(view, 0, any_router);
         for bucket in named.chain(index.buckets_for(host)) {
             bucket.walk(|| view.routing_path(), |candidates| search.add_candidates(candidates));
         }

@@ -10,6 +10,7 @@ use crate::{DeniedEncodedPathCharacters, RouteTarget};
 
 pub(super) fn entry(name: &str, rule: &str, priority: Option<i64>) -> IndexedRouter {
     IndexedRouter {
+        host_rank: HostRank::default(),
         rule: Arc::new(Rule::parse(rule, RuleSyntax::V3).expect("a good rule")),
         priority: priority.unwrap_or_else(|| default_priority(rule)),
         tie_breaker: (0, name.into()),
@@ -75,7 +76,7 @@ fn evaluations(index: &RouterIndex, host: &str, target: &str) -> u32 {
     let request = request(host, target);
     let connection = connection();
     let view = RequestView::new(&request, &connection);
-    let search = index.search(&view);
+    let search = index.search_among(&view, |_| true);
     assert!(search.best_match.is_some(), "{host}{target} has a router");
     search.evaluation_count
 }

@@ -45,6 +45,8 @@ pub(crate) struct Member {
     pub(crate) name: Arc<str>,
     /// The configured weight.
     pub(crate) weight: i64,
+    /// Whether the weight is 0 only because the server is shutting down.
+    pub(crate) is_terminating: bool,
     /// 0 for primary servers. A tier is used only while all lower ones are unavailable.
     pub(crate) tier: u32,
     pub(crate) is_backup: bool,
@@ -117,6 +119,7 @@ impl ServerPool {
             name: Arc::clone(&endpoint.host),
             endpoint,
             weight: 1,
+            is_terminating: false,
             tier: 0,
             is_backup: false,
             zone: None,
@@ -258,10 +261,11 @@ impl PoolPolicy {
             members.iter().any(Member::is_reserve).then(|| Box::new(build(true)));
         let strategy = build(false);
         // A server with a configured weight of zero gets no sticky traffic either. An override of
-        // zero keeps existing sessions.
+        // zero keeps existing sessions, and so does a terminating pod.
         let is_eligible = |index: usize| {
             strategy.ignores_weights()
                 || members[index].weight > 0
+                || members[index].is_terminating
                 || members[index].endpoint.overrides.weight().is_some()
         };
         let sticky = (self.cookie.as_ref()).filter(|_| strategy.allows_cookies()).map(|cookie| {

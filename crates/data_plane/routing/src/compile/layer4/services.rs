@@ -344,6 +344,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
                     endpoint: Arc::clone(&built.endpoint),
                     name: Arc::clone(&built.address),
                     weight: server.weight.unwrap_or(1).into(),
+                    is_terminating: false,
                     max_connections: server.max_connections,
                     backup_position: server.backup.then_some(index),
                     zone: server_pool::parse_zone(&server.zone),

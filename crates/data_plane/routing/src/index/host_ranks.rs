@@ -1,0 +1,86 @@
+//! hot path
+//!
+//! Precedence by hostname within one provider: Kubernetes puts an exact host before a wildcard,
+//! whatever their paths.
+//!
+//! Priorities cannot express that. Raising a host's routers above a wildcard would also raise them
+//! above that host's routers from other providers, and any tenant could add such a wildcard. So a
+//! router keeps its priority, and is skipped for the requests that a more specific one matches.
+
+use config::dynamic::Router;
+
+use super::{IndexedRouter, RouterIndex};
+use crate::provider_of;
+use crate::rule::RequestView;
+
+/// A router's part in that precedence. The default takes none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HostRank {
+    /// See [`Router::host_rank`].
+    specificity: u8,
+    /// Whether the router can yield, and has access control.
+    is_protected: bool,
+}
+
+impl HostRank {
+    pub(crate) fn new(specificity: u8, is_protected: impl FnOnce() -> bool) -> Self {
+        let rank = Self { specificity, is_protected: false };
+        Self { is_protected: rank.can_yield() && is_protected(), ..rank }
+    }
+
+    #[inline]
+    pub(super) fn can_yield(self) -> bool {
+        self.specificity != 0 && self.specificity != Router::EXACT_HOST_RANK
+    }
+}
+
+impl IndexedRouter {
+    /// Returns `true` if this router is skipped for the requests that `other` also matches.
+    pub(super) fn yields_to(&self, other: &Self) -> bool {
+        self.host_rank.can_yield()
+            && self.host_rank.specificity < other.host_rank.specificity
+            && self.has_provider_of(other)
+    }
+
+    fn has_provider_of(&self, other: &Self) -> bool {
+        provider_of(&self.route.name) == provider_of(&other.route.name)
+    }
+}
+
+impl RouterIndex {
+    /// Returns the router for a request whose highest-priority match is `first`.
+    #[inline]
+    pub(super) fn apply_host_ranks<'a, 'v>(
+        &'a self,
+        view: &'v RequestView<'v>,
+        first: &'a IndexedRouter,
+    ) -> &'a IndexedRouter {
+        if first.host_rank.can_yield() { self.skip_yielding_routers(view, first) } else { first }
+    }
+
+    #[inline(never)]
+    fn skip_yielding_routers<'a, 'v>(
+        &'a self,
+        view: &'v RequestView<'v>,
+        first: &'a IndexedRouter,
+    ) -> &'a IndexedRouter {
+        let find =
+            |accepts: &dyn Fn(&IndexedRouter) -> bool| self.search_among(view, accepts).best_match;
+        let yields = |router: &IndexedRouter| find(&|other| router.yields_to(other)).is_some();
+        if !yields(first) {
+            return first;
+        }
+        let competes = |router: &IndexedRouter| {
+            !router.host_rank.can_yield() || router.rule.matches(view) && !yields(router)
+        };
+        let next = find(&competes).unwrap_or(first);
+        // Otherwise a tenant's exact host could pass a guarded wildcard's requests to a public
+        // router of another provider.
+        let guards_against_next = |router: &IndexedRouter| {
+            router.host_rank.is_protected
+                && router.sort_key() < next.sort_key()
+                && !router.has_provider_of(next)
+        };
+        find(&guards_against_next).unwrap_or(next)
+    }
+}
