@@ -10,6 +10,19 @@ use crate::operator::parse_leading_int;
 pub trait SharedCollections: Send + Sync {
     /// Calls `action` once, with exclusive access.
     fn with_store(&self, action: &mut dyn FnMut(&mut CollectionStore));
+
+    /// Returns the tenant whose own values the transactions see, if there is one.
+    fn scope(&self) -> Option<CollectionScope<'_>> {
+        None
+    }
+}
+
+/// Values that only the transactions of one tenant see. They hide shared values of the same name.
+#[derive(Clone, Copy)]
+pub struct CollectionScope<'a> {
+    pub name: &'a str,
+    /// Whether the transactions write the tenant's values instead of the shared ones.
+    pub confines_writes: bool,
 }
 
 /// All persistent collections. Each has its own limits, so that a flood of sessions does not evict
@@ -69,6 +82,18 @@ impl RecordKey {
         digest.update(&application.len().to_le_bytes());
         digest.update(application.as_bytes());
         key.chunks(1024).for_each(|chunk| digest.update(&chunk.to_ascii_lowercase()));
+        let mut record = RecordKey::default();
+        record.0.copy_from_slice(digest.finish().as_ref());
+        record
+    }
+
+    /// Returns a tenant's counterpart of this record. No rule can name it, because no application
+    /// has this length.
+    pub(crate) fn in_scope(&self, scope: &str) -> RecordKey {
+        let mut digest = Context::new(&SHA256);
+        digest.update(&usize::MAX.to_le_bytes());
+        digest.update(&self.0);
+        digest.update(scope.as_bytes());
         let mut record = RecordKey::default();
         record.0.copy_from_slice(digest.finish().as_ref());
         record

@@ -31,7 +31,7 @@ mod transform;
 mod variable;
 mod xpath;
 
-pub use collection_store::{CollectionStore, SharedCollections};
+pub use collection_store::{CollectionScope, CollectionStore, SharedCollections};
 pub use engine_mode::EngineMode;
 pub use error::RuleDiagnostic;
 pub use exclusion_scope::ExclusionScope;

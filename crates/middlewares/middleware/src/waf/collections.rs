@@ -2,17 +2,39 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use config::dynamic::WafCollectionScope;
 use exchange::{MiddlewareBuildContext, SharedMiddlewareState};
 use util::table_budget::{BudgetedTable, ClientTable};
-use waf::{CollectionStore, SharedCollections};
+use waf::{CollectionScope, CollectionStore, SharedCollections};
 
 /// Returns the store, which outlives reloads. Only rules that use a collection take its lock.
 pub(super) fn shared_store(
+    scope: Option<WafCollectionScope>,
     context: &mut dyn MiddlewareBuildContext,
 ) -> Result<Arc<dyn SharedCollections>, String> {
     let store: Arc<SharedStore> =
         context.get_or_create_state("waf-collections", || Ok(SharedStore::default()))?;
-    Ok(store)
+    Ok(match scope {
+        Some(scope) => Arc::new(ScopedStore { store, scope }),
+        None => store,
+    })
+}
+
+/// The store, as one tenant sees it.
+struct ScopedStore {
+    store: Arc<SharedStore>,
+    scope: WafCollectionScope,
+}
+
+impl SharedCollections for ScopedStore {
+    fn with_store(&self, action: &mut dyn FnMut(&mut CollectionStore)) {
+        self.store.with_store(action);
+    }
+
+    fn scope(&self) -> Option<CollectionScope<'_>> {
+        let WafCollectionScope { name, confines_writes } = &self.scope;
+        Some(CollectionScope { name, confines_writes: *confines_writes })
+    }
 }
 
 #[derive(Default)]

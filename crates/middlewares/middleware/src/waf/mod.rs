@@ -80,7 +80,7 @@ impl Waf {
         let body_limits = BodyLimits::new(&settings.body_limits)?;
         let rules = rule_set::load_and_watch(settings, mode, context)?;
         let reporter = Reporter::new(name, settings, mode, &rules, context)?;
-        let collections = collections::shared_store(context)?;
+        let collections = collections::shared_store(settings.collection_scope.clone(), context)?;
         let second_pass_quota = SecondPassQuota::default();
         Ok(Self { rules, mode, body_limits, collections, reporter, second_pass_quota })
     }

@@ -20,7 +20,32 @@ use crate::{
 #[derive(Clone)]
 pub(super) struct OpenCollections {
     store: Arc<dyn SharedCollections>,
-    records: [RecordKey; 5],
+    records: [OpenRecord; 5],
+}
+
+/// A shared record, and the counterpart of the store's tenant.
+#[derive(Clone, Copy, Default)]
+struct OpenRecord {
+    shared: RecordKey,
+    own: Option<RecordKey>,
+    confines_writes: bool,
+}
+
+impl OpenRecord {
+    fn new(store: &dyn SharedCollections, application: &str, key: &[u8]) -> Self {
+        let (shared, scope) = (RecordKey::new(application, key), store.scope());
+        let own = scope.map(|scope| shared.in_scope(scope.name));
+        Self { shared, own, confines_writes: scope.is_some_and(|scope| scope.confines_writes) }
+    }
+
+    /// Returns the records to read, the tenant's first.
+    fn readable(&self) -> impl Iterator<Item = &RecordKey> {
+        self.own.iter().chain([&self.shared])
+    }
+
+    fn writable(&self) -> &RecordKey {
+        self.own.as_ref().filter(|_| self.confines_writes).unwrap_or(&self.shared)
+    }
 }
 
 impl Transaction {
@@ -30,12 +55,12 @@ impl Transaction {
         let records = Variable::PERSISTENT.map(|collection| {
             let key = match collection {
                 _ if !self.rules.used_variables.contains(collection) => {
-                    return RecordKey::default();
+                    return OpenRecord::default();
                 }
                 Variable::Ip => self.scalar_value(Variable::RemoteAddr),
                 _ => b"",
             };
-            RecordKey::new(&self.rules.settings.web_app_id, key)
+            OpenRecord::new(&**store, &self.rules.settings.web_app_id, key)
         });
         self.collections = Some(Box::new(OpenCollections { store: Arc::clone(store), records }));
     }
@@ -68,13 +93,15 @@ impl Transaction {
         // A macro may have been cut short.
         if !self.arena.budget.is_exceeded() {
             self.with_record(action.collection, |collection, record| {
-                collection.apply_change(record, &name, &change, self.now);
+                collection.apply_change(record.writable(), &name, &change, self.now);
             });
         }
     }
 
     pub(super) fn persistent_value(&self, collection: Variable, name: &str) -> Option<Vec<u8>> {
-        self.with_record(collection, |it, record| it.read(record, name.as_bytes(), self.now))?
+        self.with_record(collection, |collection, record| {
+            record.readable().find_map(|key| collection.read(key, name.as_bytes(), self.now))
+        })?
     }
 
     /// Appends the values of a target in a persistent collection.
@@ -90,14 +117,18 @@ impl Transaction {
             }
             selector => self.with_record(target.variable, |collection, record| {
                 let mut bytes = 0;
-                let variables =
-                    collection.iter_record(record, self.now).take_while(|(name, value)| {
-                        bytes += ACCESS_WORK_BYTES + name.len() + value.map_or(0, <[u8]>::len);
-                        self.arena.budget.check_capacity(2 * bytes)
-                    });
+                let stored =
+                    record.readable().flat_map(|key| collection.iter_record(key, self.now));
+                let variables = stored.take_while(|(name, value)| {
+                    bytes += ACCESS_WORK_BYTES + name.len() + value.map_or(0, <[u8]>::len);
+                    self.arena.budget.check_capacity(2 * bytes)
+                });
                 let admitted = variables.filter(|(name, _)| selector.matches(name));
                 let found = admitted.filter_map(|(name, it)| Some((name.to_vec(), it?.to_vec())));
-                let found: Vec<_> = found.collect();
+                let mut found: Vec<_> = found.collect();
+                // The sort is stable, so the tenant's value is the one that stays.
+                found.sort_by(|one, other| one.0.cmp(&other.0));
+                found.dedup_by(|later, first| later.0 == first.0);
                 self.charge_work(bytes);
                 found
             }),
@@ -117,7 +148,8 @@ impl Transaction {
             _ => {}
         }
         if let (Some(open), Some(index)) = (&mut self.collections, collection.persistent_index()) {
-            open.records[index] = RecordKey::new(&self.rules.settings.web_app_id, key);
+            open.records[index] =
+                OpenRecord::new(&*open.store, &self.rules.settings.web_app_id, key);
         }
     }
 
@@ -125,7 +157,7 @@ impl Transaction {
     fn with_record<T>(
         &self,
         collection: Variable,
-        mut action: impl FnMut(&mut Collection, &RecordKey) -> T,
+        mut action: impl FnMut(&mut Collection, &OpenRecord) -> T,
     ) -> Option<T> {
         let (open, index) = (self.collections.as_ref()?, collection.persistent_index()?);
         self.charge_work(ACCESS_WORK_BYTES);
