@@ -196,7 +196,10 @@ fn rewrite_status(rewrites: &[(StatusRanges, StatusCode)], original: StatusCode)
 }
 
 /// Returns the headers that the status requires and the page lacks, such as `WWW-Authenticate`.
-fn required_headers(failed: &Response, status: StatusCode) -> Vec<(HeaderName, HeaderValue)> {
+pub(crate) fn required_headers(
+    failed: &Response,
+    status: StatusCode,
+) -> Vec<(HeaderName, HeaderValue)> {
     let names: &[HeaderName] = match failed.status {
         other if other != status => &[],
         StatusCode::UNAUTHORIZED => &[WWW_AUTHENTICATE],

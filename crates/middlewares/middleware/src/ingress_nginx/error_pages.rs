@@ -12,6 +12,8 @@ use header_list::HeaderList;
 use http::Method;
 use http::header::{ACCEPT, HeaderName, HeaderValue};
 
+use crate::errors::required_headers;
+
 pub(super) struct ErrorPages {
     statuses: StatusRanges,
     service: ServiceHandle,
@@ -68,6 +70,7 @@ impl ErrorPages {
                 page_request.headers.insert(HeaderName::from_static(name), value);
             }
         }
+        let required = required_headers(&exchange.response, status);
         // Release the failed response's connection before requesting the page.
         exchange.response = Response::new(status);
         let page = exchange
@@ -78,7 +81,12 @@ impl ErrorPages {
             // Treat the page as an upstream response, so that no retry discards it.
             failure.request_was_sent = true;
         }
-        MiddlewareFlow::respond(page.unwrap_or_else(|_| Response::with_status_text(status)))
+        let mut page = page.unwrap_or_else(|_| Response::with_status_text(status));
+        // Without `WWW-Authenticate`, no browser would ask for the password.
+        if required.first().is_some_and(|(name, _)| !page.headers.contains_key(name)) {
+            required.into_iter().for_each(|(name, value)| page.headers.append(name, value));
+        }
+        MiddlewareFlow::respond(page)
     }
 }
 
