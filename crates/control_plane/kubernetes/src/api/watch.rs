@@ -8,7 +8,8 @@ use clients::kubernetes::KubernetesClient;
 use clients::{HttpRequestError, ResponseStream};
 use http::{Method, StatusCode};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
 use util::{Backoff, with_jitter};
 
 use super::informer::WatchCache;
@@ -29,7 +30,7 @@ pub(crate) struct WatchQuery {
 struct List {
     metadata: ListMetadata,
     /// The API server may send `null` for an empty list.
-    items: Option<Vec<Value>>,
+    items: Option<Vec<Box<RawValue>>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -44,7 +45,7 @@ struct ListMetadata {
 struct Event {
     #[serde(rename = "type")]
     what: String,
-    object: Value,
+    object: Box<RawValue>,
 }
 
 impl WatchQuery {
@@ -186,7 +187,8 @@ async fn list(
             continue;
         }
         let List { metadata, items } = answer.error_for_status()?.json()?;
-        let read = items.into_iter().flatten().filter_map(|it| Object::parse(query.kind, it));
+        let read =
+            items.iter().flatten().filter_map(|it| Object::parse(query.kind, read_object(it)));
         objects.extend(read.map(|object| (object.id.clone(), object)));
         if metadata.r#continue.is_empty() {
             return Ok((objects, metadata.resource_version));
@@ -216,6 +218,7 @@ async fn apply_events(
 ) -> Result<(), HttpRequestError> {
     while let Some(line) = stream.next_line().await? {
         let Ok(Event { what, object }) = serde_json::from_slice(&line) else { continue };
+        let object = read_object(&object);
         if what == "ERROR" {
             return Err(parse_error_event(query, &object));
         }
@@ -230,6 +233,25 @@ async fn apply_events(
         }
     }
     Ok(())
+}
+
+/// Parses one object. The API server accepts some that the parser does not, such as a plugin's
+/// settings of any depth. Such an object keeps its identity and gets an invalid spec, so that it
+/// stops neither its list nor the next event for it.
+fn read_object(text: &RawValue) -> Value {
+    #[derive(Deserialize)]
+    struct Identity {
+        metadata: HashMap<String, Box<RawValue>>,
+    }
+
+    serde_json::from_str(text.get()).unwrap_or_else(|error| {
+        let fields = serde_json::from_str(text.get()).map(|it: Identity| it.metadata);
+        let parse = |(key, text): (String, Box<RawValue>)| {
+            Some((key, serde_json::from_str(text.get()).ok()?))
+        };
+        let metadata: Map<_, _> = fields.into_iter().flatten().filter_map(parse).collect();
+        json!({"metadata": metadata, "spec": format!("unreadable: {error}")})
+    })
 }
 
 /// Converts a watch `ERROR` event into a status error. 410 means that the resource version has
