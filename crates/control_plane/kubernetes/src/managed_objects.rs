@@ -32,6 +32,8 @@ impl ManagedObject {
     /// `body` must have metadata with annotations.
     pub(crate) fn new(kind: Kind, id: String, mut body: Value) -> Self {
         let state_hash = short_hash(&body.to_string());
+        body["metadata"]["annotations"][FIELDS_ANNOTATION] =
+            optional_fields(&body).join(",").into();
         body["metadata"]["annotations"][MANAGED_ANNOTATION] = state_hash.as_str().into();
         Self { kind, id, body: Some(body), state_hash }
     }
@@ -57,15 +59,41 @@ impl ManagedObject {
             (_, Some(current)) if !is_managed(current) => None,
             (None, Some(_)) => Some(ReconcileAction::Remove),
             (Some(body), None) => Some(ReconcileAction::Create(body.clone())),
-            (Some(_), Some(current))
-                if current.annotation(MANAGED_ANNOTATION) == Some(&self.state_hash) =>
-            {
-                None
+            (Some(body), Some(current)) => {
+                let is_current = current.annotation(MANAGED_ANNOTATION) == Some(&self.state_hash)
+                    && current.annotations.contains_key(FIELDS_ANNOTATION);
+                (!is_current).then(|| ReconcileAction::Change(build_patch(body, current)))
             }
-            (Some(body), Some(_)) => Some(ReconcileAction::Change(body.clone())),
         }
     }
 }
+
+/// Lists the fields of a body that a later one may lack, such as `labels:team`.
+fn optional_fields(body: &Value) -> Vec<String> {
+    let fields = OPTIONAL_SECTIONS.into_iter().flat_map(|(name, pointer)| {
+        let section = body.pointer(pointer).and_then(Value::as_object);
+        section.into_iter().flatten().map(move |(key, _)| format!("{name}:{key}"))
+    });
+    fields.collect()
+}
+
+/// Returns the merge patch for a body. It also removes the fields that Ferrovia wrote earlier and no
+/// longer wants, but none that a user or another controller has added.
+fn build_patch(body: &Value, current: &Object) -> Value {
+    let mut patch = body.clone();
+    let written = current.annotation(FIELDS_ANNOTATION).unwrap_or_default().split(',');
+    for (name, key) in written.filter_map(|field| field.split_once(':')) {
+        let pointer = OPTIONAL_SECTIONS.into_iter().find(|(known, _)| *known == name);
+        let section = pointer.and_then(|(_, pointer)| patch.pointer_mut(pointer)?.as_object_mut());
+        if let Some(section) = section {
+            section.entry(key).or_insert(Value::Null);
+        }
+    }
+    patch
+}
+
+const OPTIONAL_SECTIONS: [(&str, &str); 3] =
+    [("annotations", "/metadata/annotations"), ("labels", "/metadata/labels"), ("spec", "/spec")];
 
 /// Returns `true` if Ferrovia created the object.
 pub(crate) fn is_managed(object: &Object) -> bool {
@@ -74,6 +102,8 @@ pub(crate) fn is_managed(object: &Object) -> bool {
 
 /// The annotation that marks managed objects.
 const MANAGED_ANNOTATION: &str = "ferrovia-made";
+/// The annotation that has the [`optional_fields`] of the last write.
+const FIELDS_ANNOTATION: &str = "ferrovia-made-fields";
 
 #[derive(Clone, Debug, PartialEq)]
 enum ReconcileAction {
@@ -226,6 +256,23 @@ mod tests {
             (gone.reconcile_action(Some(&made)), gone.reconcile_action(None)),
             (Some(ReconcileAction::Remove), None)
         );
+    }
+
+    #[test]
+    fn patch_removes_only_the_fields_that_ferrovia_wrote() {
+        let wanted = |annotations: Value, spec: Value| {
+            let body = json!({"metadata": {"name": "a", "annotations": annotations}, "spec": spec});
+            ManagedObject::new(Kind::Service, "shop/a".to_owned(), body)
+        };
+        let before = wanted(json!({"scheme": "public"}), json!({"loadBalancerIP": "192.0.2.7"}));
+        let mut current = before.body.expect("a body");
+        current["metadata"]["annotations"]["foreign"] = "kept".into();
+        let current = Object::parse(Kind::Service, current).expect("an object");
+        let action = wanted(json!({}), json!({})).reconcile_action(Some(&current));
+        let Some(ReconcileAction::Change(patch)) = action else { panic!("{action:?}") };
+        assert_eq!(patch["spec"], json!({"loadBalancerIP": null}));
+        assert_eq!(patch.pointer("/metadata/annotations/scheme"), Some(&Value::Null));
+        assert_eq!(patch.pointer("/metadata/annotations/foreign"), None);
     }
 
     #[test]
