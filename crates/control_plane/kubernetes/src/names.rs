@@ -12,9 +12,11 @@ pub(crate) fn normalize_name(words: &str) -> String {
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-")
 }
 
+pub(crate) const SHORT_HASH_LENGTH: usize = 20;
+
 /// Returns the first 20 hex digits of the SHA-256 of a string.
 pub(crate) fn short_hash(text: &str) -> String {
-    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..10])
+    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..SHORT_HASH_LENGTH / 2])
 }
 
 /// Escapes regex metacharacters, and nothing else.

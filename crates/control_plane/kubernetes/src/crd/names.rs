@@ -25,6 +25,15 @@ impl NamingScheme<'_> {
         }
     }
 
+    /// Returns `true` if the object is missing, and another one has the name that it would get. A
+    /// reference to it must fail, because a last known good referrer still uses that name.
+    pub(crate) fn is_reassigned(self, kind: Kind, namespace: &str, name: &str) -> bool {
+        !self.uses_safe_naming
+            && self.view.get(kind, namespace, name).is_none()
+            && self.object_name(kind, namespace, name)
+                != normalize_name(&format!("{namespace}-{name}"))
+    }
+
     /// Returns the router name for a route.
     pub(super) fn router_name(self, route: &Object, index: usize, rule: &str) -> String {
         match self.uses_safe_naming {

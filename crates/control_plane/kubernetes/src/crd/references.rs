@@ -7,6 +7,7 @@ use serde::Deserialize;
 use super::translation::CrdTranslation;
 use crate::names::normalize_name;
 use crate::object_store::{Kind, object_id};
+use crate::reference_policy::{Destination, ReferencePolicy};
 
 /// A reference to another object.
 #[derive(Debug, Default, Deserialize)]
@@ -24,7 +25,7 @@ impl CrdTranslation<'_> {
     }
 
     /// Replaces the reference, or list of references, in a field with configuration names. `from`
-    /// is the referring namespace.
+    /// is the namespace of those that name none. It grants no permission.
     pub(super) fn resolve_references(
         &mut self,
         node: &mut ConfigTreeNode,
@@ -92,14 +93,18 @@ impl CrdTranslation<'_> {
         from: &str,
     ) -> Result<String, Diagnostic> {
         if let Some((own, provider)) = name.rsplit_once('@') {
-            self.check_cross_provider(node, kind, own, provider, from)?;
+            self.check_qualified_name(node, kind, own, provider)?;
             return Ok(name.to_owned());
         }
         let namespace = if namespace.is_empty() { from } else { namespace };
-        self.check_cross_namespace(node, kind, (namespace, name), from)?;
+        self.check_cross_namespace(node, kind, (namespace, name))?;
         // The default TLSOption is cluster-wide and has no namespace.
         if kind == Kind::TlsOption && name == DEFAULT_TLS_NAME {
             return Ok(DEFAULT_TLS_NAME.to_owned());
+        }
+        if self.naming.is_reassigned(kind, namespace, name) {
+            let problem = format!("{} {} not found", kind.name(), object_id(namespace, name));
+            return Err(self.diagnostic_at(&node.location, problem));
         }
         Ok(self.naming.object_name(kind, namespace, name))
     }
@@ -110,12 +115,11 @@ impl CrdTranslation<'_> {
         node: &ConfigTreeNode,
         kind: Kind,
         (namespace, name): (&str, &str),
-        from: &str,
     ) -> Result<(), Diagnostic> {
-        if namespace == from || self.settings.allow_cross_namespace {
+        if self.permits(Destination::Namespace(namespace)) {
             return Ok(());
         }
-        let kind = kind.name();
+        let (kind, from) = (kind.name(), &self.object.namespace);
         let problem = format!(
             "cross-namespace reference to {kind} {} from namespace {from} is not allowed",
             object_id(namespace, name)
@@ -125,17 +129,16 @@ impl CrdTranslation<'_> {
     }
 
     /// Checks that a provider-qualified name is allowed.
-    fn check_cross_provider(
+    fn check_qualified_name(
         &self,
         node: &ConfigTreeNode,
         kind: Kind,
         name: &str,
         provider: &str,
-        from: &str,
     ) -> Result<(), Diagnostic> {
-        let allowed = &self.settings.cross_provider_namespaces;
+        let from = &self.object.namespace;
         if provider != PROVIDER {
-            if allowed.is_empty() || allowed.iter().any(|namespace| namespace == from) {
+            if self.permits(Destination::OtherProvider) {
                 return Ok(());
             }
             let problem =
@@ -145,7 +148,7 @@ impl CrdTranslation<'_> {
             );
             return Err(self.diagnostic_at(&node.location, problem).with_hint(hint));
         }
-        if self.settings.allow_cross_namespace || self.is_in_namespace(kind, name, from) {
+        if self.permits(Destination::AnyNamespace) || self.is_in_namespace(kind, name, from) {
             return Ok(());
         }
         let problem = format!("{name}@{provider} is in another namespace, or does not exist");
@@ -153,6 +156,14 @@ impl CrdTranslation<'_> {
             "set {CROSS_NAMESPACE_OPTION} to true; reference objects in {from} by name only, without {from}- and @{provider}"
         );
         Err(self.diagnostic_at(&node.location, problem).with_hint(hint))
+    }
+
+    fn permits(&self, destination: Destination<'_>) -> bool {
+        let policy = ReferencePolicy {
+            allows_cross_namespace: self.settings.allow_cross_namespace,
+            cross_provider_namespaces: &self.settings.cross_provider_namespaces,
+        };
+        policy.permits(self.object, destination)
     }
 
     // Traefik: rejects these names too.

@@ -63,29 +63,25 @@ impl CrdTranslation<'_> {
         let mut spec = spec_to_nodes::spec_tree(self.object);
         let routes = spec_to_nodes::list_items(spec_to_nodes::take_field(&mut spec, "routes"));
         let parents = spec_to_nodes::list_items(spec_to_nodes::take_field(&mut spec, "parentRefs"));
-        let frame = match self.decode_common_spec::<IngressRouteSpec>(&mut spec) {
+        let (parent_refs, parent_error) = self.resolve_parents(&parents);
+        let frame = self.decode_common_spec::<IngressRouteSpec>(&mut spec);
+        let frame = match frame.and_then(|frame| parent_error.map_or(Ok(frame), Err)) {
             Ok(frame) => frame,
+            // Without any of its parents, the requests that a child would match are unknown.
+            Err(refusal) if !parents.is_empty() && parent_refs.is_empty() => return Err(refusal),
             Err(refusal) => {
-                // A child route cannot fail closed: without its parent, the requests that it would
-                // match are unknown.
-                let closed = routes.iter().enumerate().filter(|_| parents.is_empty());
                 let common = Router {
                     entry_points: spec_to_nodes::text_items(&spec, "entryPoints"),
+                    parent_refs,
                     tls: spec.child("tls").map(|_| RouterTls::default()),
                     ..Router::default()
                 };
-                closed.for_each(|(index, route)| self.fail_closed(index, route, common.clone()));
+                for (index, route) in routes.iter().enumerate() {
+                    self.fail_closed(index, route, common.clone());
+                }
                 return Err(refusal);
             }
         };
-        let mut parent_refs = Vec::new();
-        for parent in &parents {
-            parent_refs.extend(self.parent_router_names(parent)?);
-        }
-        // Without a parent it would become a top-level route and lose the parent's protection.
-        if let Some(parent) = parents.first().filter(|_| parent_refs.is_empty()) {
-            return Err(self.diagnostic_at(&parent.location, "its parents have no routes"));
-        }
         let tls = frame.tls.map(|tls| RouterTls {
             options: tls.options,
             cert_resolver: tls.cert_resolver,
@@ -128,25 +124,24 @@ impl CrdTranslation<'_> {
                 return Err(refusal);
             }
         };
-        if !["", "Rule"].contains(&route.kind.as_str()) {
-            let problem = format!("unknown route kind {:?}", route.kind);
-            return Err(self.diagnostic_at(&place, problem).with_hint("use kind: Rule"));
-        }
         if route.r#match.is_empty() {
             let hint = "add a rule, such as match: Host(`example.org`)";
             return Err(self.diagnostic_at(&place, "a route needs a match").with_hint(hint));
         }
         let name = self.naming.router_name(object, index, &route.r#match);
-        let is_protected = services.iter().any(|service| service.child("middlewares").is_some());
+        let is_protected = services.iter().any(|service| {
+            service.child("middlewares").is_some() || !self.written_guards(service).is_empty()
+        });
+        let has_tls_options = common.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
         let service = match self.add_route_services(services, (&name, index), &place) {
             Ok(service) => service,
             Err(refusal) if is_protected || refusal.unknown_key().is_some() => {
                 self.fail_closed(index, &node, common);
                 return Err(refusal);
             }
-            // The router refers to a missing service. It fails closed if one of its middlewares
-            // controls access.
-            Err(refusal) if !route.middlewares.is_empty() => {
+            // The router refers to a missing service. It fails closed if one of its middlewares,
+            // or its TLS options, control access.
+            Err(refusal) if !route.middlewares.is_empty() || has_tls_options => {
                 self.report(refusal);
                 self.naming.single_service_name(&name)
             }
@@ -196,7 +191,12 @@ impl CrdTranslation<'_> {
 
     fn decode_route(&mut self, node: &mut ConfigTreeNode) -> Result<Route, Diagnostic> {
         self.resolve_references(node, "middlewares", Kind::Middleware, &self.object.namespace)?;
-        self.decode(node)
+        let route: Route = self.decode(node)?;
+        if !["", "Rule"].contains(&route.kind.as_str()) {
+            let problem = format!("unknown route kind {:?}", route.kind);
+            return Err(self.diagnostic_at(&node.location, problem).with_hint("use kind: Rule"));
+        }
+        Ok(route)
     }
 
     /// Fails closed with a 404 for an invalid route. Otherwise a broader route, which may lack this
@@ -217,13 +217,29 @@ impl CrdTranslation<'_> {
         self.output.add_router(name, router, &route.location);
     }
 
+    /// Returns the routers of the valid parents, and an error if there are others or none.
+    fn resolve_parents(&mut self, parents: &[ConfigTreeNode]) -> (Vec<String>, Option<Diagnostic>) {
+        let (mut routers, mut error) = (Vec::new(), None);
+        for parent in parents {
+            match self.parent_router_names(parent) {
+                Ok(names) => routers.extend(names),
+                Err(refusal) => error = error.or(Some(refusal)),
+            }
+        }
+        // Without a parent it would become a top-level route and lose the parent's protection.
+        let barren = parents.first().filter(|_| routers.is_empty());
+        let barren =
+            barren.map(|it| self.diagnostic_at(&it.location, "its parents have no routes"));
+        (routers, error.or(barren))
+    }
+
     /// Returns the names of all routers of a parent IngressRoute.
     fn parent_router_names(&mut self, node: &ConfigTreeNode) -> Result<Vec<String>, Diagnostic> {
         let (name, namespace) =
             (spec_to_nodes::field_text(node, "name"), spec_to_nodes::field_text(node, "namespace"));
         let own = &self.object.namespace;
         let namespace = if namespace.is_empty() { own } else { namespace };
-        self.check_cross_namespace(node, Kind::IngressRoute, (namespace, name), own)?;
+        self.check_cross_namespace(node, Kind::IngressRoute, (namespace, name))?;
         let Some(parent) = self.view.get(Kind::IngressRoute, namespace, name) else {
             let problem = format!("IngressRoute {} not found", object_id(namespace, name));
             return Err(self.diagnostic_at(&node.location, problem));

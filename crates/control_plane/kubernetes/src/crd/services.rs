@@ -142,7 +142,7 @@ impl CrdTranslation<'_> {
                 .diagnostic_at(&location, problem)
                 .with_hint("add kind: TraefikService"));
         }
-        self.check_cross_namespace(&node, Kind::Service, (&namespace, name), own)?;
+        self.check_cross_namespace(&node, Kind::Service, (&namespace, name))?;
         let port = reference.port.as_ref().map(ToString::to_string).unwrap_or_default();
         let name = match naming {
             ServiceNaming::So(name) => name.clone(),
@@ -231,8 +231,7 @@ impl CrdTranslation<'_> {
             return Err(self.diagnostic_at(&node.location, "a service needs a port"));
         };
         let port = match port {
-            // A port name cannot be all digits, and templates often quote numbers.
-            ServicePortRef::Name(text) => text.parse().map_or(port.clone(), ServicePortRef::Number),
+            ServicePortRef::Name(text) => parse_port(text),
             ServicePortRef::Number(number) => ServicePortRef::Number(*number),
         };
         let balancing = ResolveOptions {
@@ -259,6 +258,21 @@ impl CrdTranslation<'_> {
             return Err(self.diagnostic_at(&node.location, problem).with_hint(hint));
         }
         Ok(found)
+    }
+
+    /// Returns `true` if a reference names an existing Service port that has no ready pod.
+    pub(super) fn lacks_ready_pods(&self, node: &ConfigTreeNode) -> bool {
+        let text = |field| spec_to_nodes::field_text(node, field);
+        let options = ResolveOptions {
+            protocol: TrafficKind::Http,
+            uses_cluster_ip: false,
+            uses_node_port: false,
+            allows_external_names: true,
+        };
+        let (namespace, port) =
+            (self.namespace_or_default(text("namespace")), parse_port(text("port")));
+        let found = self.view.resolve_servers(&namespace, text("name"), &port, options);
+        found.is_ok_and(|found| found.servers.is_empty())
     }
 
     /// Resolves the members of a weighted service. An invalid member is skipped if another one is
@@ -302,6 +316,11 @@ impl CrdTranslation<'_> {
         }
         name
     }
+}
+
+/// A port name cannot be all digits, and templates often quote numbers.
+fn parse_port(text: &str) -> ServicePortRef {
+    text.parse().map_or_else(|_| ServicePortRef::Name(text.to_owned()), ServicePortRef::Number)
 }
 
 fn upstream_scheme<'a>(configured: &'a str, port: &ServicePort) -> Option<&'a str> {

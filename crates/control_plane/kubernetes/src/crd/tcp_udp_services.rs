@@ -112,7 +112,7 @@ impl CrdTranslation<'_> {
             return Err(self.diagnostic_at(&node.location, "a service needs a name"));
         }
         let ServiceTarget { namespace, name, .. } = target;
-        self.check_cross_namespace(node, Kind::Service, (namespace, name), &self.object.namespace)?;
+        self.check_cross_namespace(node, Kind::Service, (namespace, name))?;
         Ok(self.resolve_servers(node, TrafficKind::Connections, target)?.servers)
     }
 }

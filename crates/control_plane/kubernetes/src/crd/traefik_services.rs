@@ -104,6 +104,7 @@ impl CrdTranslation<'_> {
         mut node: ConfigTreeNode,
         role: &str,
     ) -> Result<Service, Diagnostic> {
+        let written = node.clone();
         let service =
             self.resolve_failover_member(&mut node, "service", &format!("{role}_failover"));
         let fallback =
@@ -127,6 +128,7 @@ impl CrdTranslation<'_> {
                     return Ok(Service { failover, ..Service::default() });
                 }
             }
+            (Err(refusal), Ok(_)) if self.would_lose_guard(&written) => return Err(refusal),
             (Ok(alone), Err(refusal)) | (Err(refusal), Ok(alone)) => {
                 self.report(refusal);
                 alone
@@ -139,6 +141,17 @@ impl CrdTranslation<'_> {
         let services = vec![WeightedService { name: self.add_service(alone), weight: Some(1) }];
         let weighted = Some(WeightedRoundRobin { services, ..WeightedRoundRobin::default() });
         Ok(Service { weighted, ..Service::default() })
+    }
+
+    /// Returns `true` if the fallback must not replace an invalid main service, because it would
+    /// serve the clients that the main one denies. It does replace one without pods, as configured.
+    fn would_lose_guard(&self, failover: &ConfigTreeNode) -> bool {
+        let (Some(main), Some(fallback)) = (failover.child("service"), failover.child("fallback"))
+        else {
+            return false;
+        };
+        !self.written_guards(main).is_subset(&self.written_guards(fallback))
+            && !self.lacks_ready_pods(main)
     }
 
     fn resolve_failover_member(

@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 
 use config::decode::{DecodeOutput, decode_object};
-use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{AccessRestriction, MIDDLEWARE_KINDS, middleware_kind};
+use config::dynamic::{AccessRestriction, middleware_kind};
 use config::located_tree::ConfigTreeNode;
 use config::static_config::KubernetesCrd as Settings;
-use config::{Diagnostic, Severity, SourceLocation, suggest};
+use config::{Diagnostic, Severity, SourceLocation};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::names::NamingScheme;
 use super::service_conflicts::ServiceRefSettings;
@@ -66,28 +64,6 @@ impl<'a> CrdTranslation<'a> {
         self.output.content.diagnostics.push(diagnostic);
     }
 
-    /// Marks an invalid object that may have a guard. Otherwise it would count as deleted, and an
-    /// earlier version without that guard would stay active.
-    pub(super) fn fail_closed_if_guard(&mut self) {
-        let spec = &self.object.spec;
-        let is_guard = |key: &String| {
-            let kind = suggest::nearest(key, MIDDLEWARE_KINDS.iter().map(|kind| kind.name));
-            kind.and_then(middleware_kind)
-                .is_some_and(|kind| kind.access_restriction == AccessRestriction::Known)
-        };
-        let has_guard = spec.as_object().is_some_and(|spec| spec.keys().any(is_guard));
-        let kind = match self.object.kind {
-            Kind::Middleware => ConfigObjectKind::Middleware,
-            Kind::MiddlewareTcp => ConfigObjectKind::TcpMiddleware,
-            Kind::TraefikService => ConfigObjectKind::Service,
-            _ => return,
-        };
-        if has_guard || lists_middlewares(spec) {
-            let name = self.config_name();
-            self.output.content.fail_closed(kind, &name);
-        }
-    }
-
     /// Decodes a value. Harmless unknown keys are reported and ignored. Fails on other errors.
     pub(super) fn decode<T: DeserializeOwned>(
         &mut self,
@@ -109,16 +85,6 @@ impl<'a> CrdTranslation<'a> {
             (_, Some(diagnostic)) => Err(diagnostic),
             (None, None) => Err(self.diagnostic_at(&node.location, "failed to decode the value")),
         }
-    }
-}
-
-fn lists_middlewares(value: &Value) -> bool {
-    match value {
-        Value::Object(fields) => fields.iter().any(|(key, value)| {
-            suggest::nearest(key, ["middlewares"]).is_some() || lists_middlewares(value)
-        }),
-        Value::Array(items) => items.iter().any(lists_middlewares),
-        _ => false,
     }
 }
 

@@ -19,13 +19,20 @@ pub(super) struct CrdTranslator<'a>(pub(super) &'a Settings);
 pub(super) enum Part {
     Object {
         object: Arc<Object>,
-        /// The reason why the object is ignored, and a hint.
-        ignore_reason: Option<(String, String)>,
+        ignore_reason: Option<IgnoreReason>,
         /// References that need a dedicated service.
         dedicated_refs: BTreeSet<ServiceRefSettings>,
     },
     /// A certificate Secret, and the first object that references it.
     Certificate { referrer: Arc<Object>, field: String, secret: String, store: Option<String> },
+}
+
+/// Why an object named `default` does not apply.
+#[derive(PartialEq)]
+pub(super) enum IgnoreReason {
+    OutsideNamespace,
+    /// The IDs of all defaults of its kind, oldest first.
+    Conflict(Vec<String>),
 }
 
 impl PartialEq for Part {
@@ -73,10 +80,12 @@ impl Translator for CrdTranslator<'_> {
             let objects: Vec<_> =
                 view.list(kind).filter(|object| self.matches_class(object)).collect();
             let defaults = objects.iter().filter(|object| self.is_default_tls_object(object));
-            let defaults: Vec<&str> = defaults.map(|object| object.id.as_str()).collect();
+            let mut defaults: Vec<_> = defaults.collect();
+            defaults.sort_by_key(|object| (&object.created_at, &object.id));
+            let defaults: Vec<String> = defaults.iter().map(|object| object.id.clone()).collect();
             for object in objects {
                 let ignore_reason = self.ignore_reason(object, &defaults);
-                if ignore_reason.as_ref().is_none_or(|_| defaults.contains(&object.id.as_str())) {
+                if ignore_reason != Some(IgnoreReason::OutsideNamespace) {
                     self.collect_certificates(view, object, &mut certificates);
                 }
                 let name = format!("{} {}", kind.name(), object.id);
@@ -91,10 +100,19 @@ impl Translator for CrdTranslator<'_> {
 
     fn translate(&self, view: &ClusterView<'_>, part: &Part) -> TranslationOutput {
         match part {
-            Part::Object { object, ignore_reason: Some((problem, hint)), .. } => {
+            Part::Object {
+                object, ignore_reason: Some(IgnoreReason::OutsideNamespace), ..
+            } => {
+                let namespace = &self.0.default_tls_resources_namespace;
+                let problem = format!("has no effect outside namespace {namespace}");
+                let hint =
+                    "move it there, or change providers.kubernetesCRD.defaultTLSResourcesNamespace";
                 let mut output = TranslationOutput::default();
-                output.warn("conflicting-defaults", problem.clone(), hint, object.location(""));
+                output.warn("conflicting-defaults", problem, hint, object.location(""));
                 output
+            }
+            Part::Object { object, ignore_reason: Some(IgnoreReason::Conflict(all)), .. } => {
+                self.translate_conflicting_default(view, object, all)
             }
             Part::Object { object, ignore_reason: None, dedicated_refs } => {
                 let mut translation = CrdTranslation::new(self.0, view, object);
@@ -147,26 +165,50 @@ impl CrdTranslator<'_> {
             && (namespace.is_empty() || object.namespace == namespace)
     }
 
-    /// Returns the reason why an object named `default` is ignored, and a hint.
-    fn ignore_reason(&self, object: &Object, defaults: &[&str]) -> Option<(String, String)> {
+    fn ignore_reason(&self, object: &Object, defaults: &[String]) -> Option<IgnoreReason> {
         if !matches!(object.kind, Kind::TlsOption | Kind::TlsStore)
             || object.name != DEFAULT_TLS_NAME
         {
             return None;
         }
         if !self.is_default_tls_object(object) {
-            let namespace = &self.0.default_tls_resources_namespace;
-            let problem = format!("has no effect outside namespace {namespace}");
-            let hint =
-                "move it there, or change providers.kubernetesCRD.defaultTLSResourcesNamespace";
-            return Some((problem, hint.to_owned()));
+            return Some(IgnoreReason::OutsideNamespace);
         }
-        let [_, _, ..] = defaults else { return None };
-        let all = defaults.join(" and ");
-        let problem = format!("{all} are conflicting cluster-wide defaults, so all are ignored");
+        (defaults.len() > 1).then(|| IgnoreReason::Conflict(defaults.to_vec()))
+    }
+
+    /// Ignores one of several defaults, unless it is the oldest and requires client certificates:
+    /// any namespace could otherwise lift that requirement.
+    fn translate_conflicting_default(
+        &self,
+        view: &ClusterView<'_>,
+        object: &Object,
+        all: &[String],
+    ) -> TranslationOutput {
+        let oldest = all.first().and_then(|id| id.split_once('/'));
+        let oldest = oldest.filter(|_| object.kind == Kind::TlsOption);
+        let oldest = oldest.and_then(|(namespace, name)| view.get(object.kind, namespace, name));
+        let winner = oldest.and_then(|oldest| {
+            let mut translation = CrdTranslation::new(self.0, view, oldest);
+            translation.translate_tls_option().ok()?;
+            let options =
+                translation.output.content.configuration.tls.options.get(DEFAULT_TLS_NAME)?;
+            options.client_auth.is_required().then_some((&oldest.id, translation.output))
+        });
+        let effect = match &winner {
+            Some((id, _)) => format!(
+                "only {id} applies, because it is the oldest and requires client certificates"
+            ),
+            None => "all are ignored".to_owned(),
+        };
+        let own = winner.filter(|(id, _)| **id == object.id);
+        let mut output = own.map(|(_, output)| output).unwrap_or_default();
+        let problem =
+            format!("{} are conflicting cluster-wide defaults, so {effect}", all.join(" and "));
         let hint =
             "rename all but one, or set providers.kubernetesCRD.defaultTLSResourcesNamespace";
-        Some((problem, hint.to_owned()))
+        output.warn("conflicting-defaults", problem, hint, object.location(""));
+        output
     }
 
     /// Adds the certificates that an object references. Each certificate is added only once.

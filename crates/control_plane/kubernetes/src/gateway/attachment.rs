@@ -61,6 +61,13 @@ pub(super) struct Attachment {
     pub(super) is_passthrough: bool,
     /// The name of the TLS options. Empty for the default ones.
     pub(super) tls_options: String,
+    /// Whether the listener rejects clients without a valid certificate.
+    pub(super) requires_client_cert: bool,
+    /// Whether the route responds with 404, because it has access control and its listener's TLS
+    /// settings are invalid. A broader route would otherwise take its requests.
+    pub(super) is_closed: bool,
+    /// Whether another route has a wider or narrower hostname.
+    pub(super) overlaps_other_hosts: bool,
     /// Empty means any host.
     pub(super) hostnames: Vec<String>,
     /// Hostnames that belong to other listeners and are excluded.
@@ -119,6 +126,10 @@ pub(super) fn resolve_parents(
             accepting.insert((owner.clone(), index));
             if listener.is_programmed() {
                 parent.accepted_condition = Condition::new_true("Accepted", "Accepted");
+            }
+            let is_closed = listener.has_invalid_https
+                && (listener.requires_client_cert || has_extension_filter(&route.spec));
+            if listener.is_programmed() || is_closed {
                 parent.attachments.push(Attachment {
                     gateway: Arc::clone(gateway),
                     owner: owner.clone(),
@@ -130,6 +141,9 @@ pub(super) fn resolve_parents(
                     protocol: listener.protocol.clone(),
                     is_passthrough: listener.is_passthrough,
                     tls_options: listener.tls_options.clone(),
+                    requires_client_cert: listener.requires_client_cert,
+                    is_closed,
+                    overlaps_other_hosts: false,
                     hostnames,
                     excluded_hostnames: Vec::new(),
                 });
@@ -138,6 +152,17 @@ pub(super) fn resolve_parents(
         parents.push(parent);
     }
     (parents, accepting)
+}
+
+/// Returns `true` if a route's spec has a filter that refers to a Middleware, which may be a guard.
+fn has_extension_filter(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => {
+            fields.contains_key("extensionRef") || fields.values().any(has_extension_filter)
+        }
+        Value::Array(items) => items.iter().any(has_extension_filter),
+        _ => false,
+    }
 }
 
 /// Returns the hostnames of a route on a listener, or the condition that rejects it.

@@ -12,6 +12,7 @@ use crate::object_store::{
     ClusterView, Kind, Object, ResolveOptions, ServicePort, ServicePortRef, ServiceResolveError,
     TrafficKind, UpstreamAddress, object_id,
 };
+use crate::reference_policy::{Destination, ReferencePolicy};
 
 /// A resolved backend of a route.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,6 +57,7 @@ pub(super) fn resolve(
     view: &ClusterView<'_>,
     route: &Object,
     to: &Reference,
+    traffic: TrafficKind,
 ) -> Result<Backend, BackendRefError> {
     let refuse = |reason, message| Err(BackendRefError { reason, message });
     let (home, namespace) = (route.namespace.as_str(), to.namespace(&route.namespace));
@@ -70,7 +72,7 @@ pub(super) fn resolve(
         return refuse("RefNotPermitted", message);
     }
     if to.group() == "traefik.io" && kind == "TraefikService" {
-        return resolve_named_service(gateways, view, home, to).map(Backend::Named);
+        return resolve_named_service(gateways, view, route, to).map(Backend::Named);
     }
     if !to.is_service() {
         let message = format!("{id} has unsupported kind {kind}");
@@ -80,7 +82,7 @@ pub(super) fn resolve(
         return refuse("UnsupportedProtocol", format!("the reference to Service {id} has no port"));
     };
     let balancing = ResolveOptions {
-        protocol: TrafficKind::Connections,
+        protocol: traffic,
         uses_cluster_ip: has_native_lb(gateways, view, namespace, &to.name),
         uses_node_port: false,
         allows_external_names: false,
@@ -135,12 +137,19 @@ fn service_port_ref(
 fn resolve_named_service(
     gateways: &GatewayTranslator,
     view: &ClusterView<'_>,
-    home: &str,
+    route: &Object,
     to: &Reference,
 ) -> Result<String, BackendRefError> {
+    let home = route.namespace.as_str();
     let refuse = |message| Err(BackendRefError { reason: "RefNotPermitted", message });
     if !to.name.contains('@') {
         return match gateways.naming_scheme(view) {
+            Some(names)
+                if names.is_reassigned(Kind::TraefikService, to.namespace(home), &to.name) =>
+            {
+                let message = format!("TraefikService {} not found", to.id(home));
+                Err(BackendRefError { reason: "BackendNotFound", message })
+            }
             Some(names) => {
                 let name = names.object_name(Kind::TraefikService, to.namespace(home), &to.name);
                 Ok(format!("{name}@kubernetescrd"))
@@ -166,8 +175,9 @@ fn resolve_named_service(
                 .to_owned(),
         );
     }
-    let allowed = &gateways.settings.cross_provider_namespaces;
-    match allowed.is_empty() || allowed.iter().any(|it| it == home) {
+    let cross_provider_namespaces = &gateways.settings.cross_provider_namespaces;
+    let policy = ReferencePolicy { cross_provider_namespaces, ..ReferencePolicy::default() };
+    match policy.permits(route, Destination::OtherProvider) {
         true => Ok(to.name.clone()),
         false => refuse(format!(
             "namespace {home} is not allowed to reference {}: it is not in crossProviderNamespaces",

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use config::decode_dynamic::ConfigObjectKind as Section;
 use config::dynamic::{ClientAuth, TlsOptions};
 
-use super::attachment::RouteParent;
+use super::attachment::{Attachment, RouteParent, covers_hostname};
 use super::backend_tls::load_ca;
 use super::conditions::Condition;
 use super::http_grpc_conflicts::AttachedRoute;
@@ -23,8 +23,6 @@ use crate::translator::TranslationOutput;
 /// The client certificate validation of a listener.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ClientCertPolicy {
-    /// The name of the TLS options.
-    pub(super) tls_options: String,
     /// The CA certificates, as PEM.
     ca_certificates: Vec<String>,
     /// Whether clients without a valid certificate are also allowed (`AllowInsecureFallback`).
@@ -35,12 +33,12 @@ pub(super) struct ClientCertPolicy {
 /// references are invalid. Fails if none is valid, in which case no client can connect.
 pub(super) fn parse_validation(
     view: &ClusterView<'_>,
-    (owner, place): (&Object, &str),
+    owner: &Object,
     validation: &ClientValidation,
 ) -> Result<(ClientCertPolicy, Option<Condition>), Vec<Condition>> {
     let allows_insecure_fallback = match validation.mode.as_str() {
         "" | "AllowValidOnly" => false,
-        "AllowInsecureFallback" => true,
+        INSECURE_FALLBACK => true,
         other => {
             let message = format!("unknown client validation mode {other:?}");
             return Err(vec![Condition::new_false("Accepted", "InvalidTLSConfiguration", message)]);
@@ -66,11 +64,15 @@ pub(super) fn parse_validation(
         });
         return Err(vec![wrong, Condition::new_false("Accepted", "NoValidCACertificate", message)]);
     }
+    Ok((ClientCertPolicy { ca_certificates, allows_insecure_fallback }, wrong))
+}
+
+/// Returns the name of the TLS options for the client validation of a port or listener.
+pub(super) fn options_name(owner: &Object, place: &str) -> String {
     let words = format!("clients-{}-{}-{place}", owner.namespace, owner.name);
     // The hash prevents collisions caused by hyphens in names.
     let whole = format!("{} {} {place}", owner.kind.name(), owner.id);
-    let tls_options = format!("{}-{}", normalize_name(&words), short_hash(&whole));
-    Ok((ClientCertPolicy { tls_options, ca_certificates, allows_insecure_fallback }, wrong))
+    format!("{}-{}", normalize_name(&words), short_hash(&whole))
 }
 
 /// Resolves a CA reference. The error is a condition reason and a message.
@@ -105,7 +107,8 @@ pub(super) fn add_tls_options(
     owner: &Object,
     listeners: &ListenerRouteCounts,
 ) {
-    for (listener, _) in listeners.iter().filter(|(listener, _)| !listener.tls_options.is_empty()) {
+    let programmed = listeners.iter().map(|(listener, _)| listener).filter(|it| it.is_programmed());
+    for listener in programmed.filter(|listener| !listener.tls_options.is_empty()) {
         let algorithms = listener.algorithms.clone();
         let options = TlsOptions {
             client_auth: listener
@@ -137,7 +140,8 @@ fn build_client_auth(check: &ClientCertPolicy) -> ClientAuth {
 
 /// Assigns each hostname on a shared entry point to one Gateway if their TLS options differ,
 /// because a handshake only knows the hostname. The oldest Gateway wins, so that a newer one can
-/// neither lock out its clients nor bypass its validation.
+/// neither lock out its clients nor bypass its validation. Its wildcard also wins the hostnames below
+/// it, if it requires certificates. An open wildcard must not displace a newer Gateway's validation.
 pub(super) fn resolve_hostname_conflicts(routes: &mut [AttachedRoute]) {
     let attachments = |parents: &[RouteParent]| {
         let https = parents.iter().flat_map(|parent| parent.attachments.clone());
@@ -149,15 +153,13 @@ pub(super) fn resolve_hostname_conflicts(routes: &mut [AttachedRoute]) {
     {
         return;
     }
-    // The owner and TLS options of each entry point and hostname.
-    let mut owners: HashMap<(String, String), (String, String)> = HashMap::new();
+    // The oldest attachment of each entry point and hostname.
+    let mut owners: HashMap<(String, String), Attachment> = HashMap::new();
     for on in routes.iter().flat_map(|(_, parents, _)| attachments(parents)) {
         for hostname in &on.hostnames {
-            let claim = (on.gateway.age_key.clone(), on.tls_options.clone());
             let place = (on.entry_point.clone(), hostname.clone());
-            let owner = owners.entry(place).or_insert_with(|| claim.clone());
-            if claim.0 < owner.0 {
-                *owner = claim;
+            if owners.get(&place).is_none_or(|owner| on.gateway.age_key < owner.gateway.age_key) {
+                owners.insert(place, on.clone());
             }
         }
     }
@@ -176,16 +178,14 @@ pub(super) fn resolve_hostname_conflicts(routes: &mut [AttachedRoute]) {
                 }
                 return is_free;
             }
-            on.hostnames.retain(|hostname| {
-                let owner = owners.get(&(on.entry_point.clone(), hostname.clone()));
-                let is_own = owner.is_none_or(|(_, options)| *options == on.tls_options);
-                if !is_own {
-                    refused = Some(format!(
-                        "an older Gateway on the same address uses {hostname} with different TLS options or client certificate validation"
-                    ));
-                }
-                is_own
-            });
+            let hostnames = std::mem::take(&mut on.hostnames).into_iter();
+            let (lost, kept): (Vec<_>, _) = hostnames.partition(|it| is_taken(&owners, on, it));
+            on.hostnames = kept;
+            if let Some(hostname) = lost.last() {
+                refused = Some(format!(
+                    "an older Gateway on the same address uses {hostname} with different TLS options or client certificate validation"
+                ));
+            }
             !on.hostnames.is_empty()
         });
         if let Some(message) = refused.filter(|_| parent.attachments.is_empty()) {
@@ -195,4 +195,24 @@ pub(super) fn resolve_hostname_conflicts(routes: &mut [AttachedRoute]) {
     }
 }
 
+/// Returns `true` if a hostname of an attachment belongs to one with other TLS options.
+fn is_taken(
+    owners: &HashMap<(String, String), Attachment>,
+    on: &Attachment,
+    hostname: &str,
+) -> bool {
+    let rival = |name: String| {
+        let owner = owners.get(&(on.entry_point.clone(), name));
+        owner.filter(|owner| owner.tls_options != on.tls_options)
+    };
+    let wildcards = hostname.match_indices('.').map(|(dot, _)| format!("*{}", &hostname[dot..]));
+    rival(hostname.to_owned()).is_some()
+        || wildcards.filter_map(rival).any(|owner| {
+            let is_excluded =
+                owner.excluded_hostnames.iter().any(|it| covers_hostname(it, hostname));
+            owner.requires_client_cert && owner.gateway.age_key < on.gateway.age_key && !is_excluded
+        })
+}
+
+pub(super) const INSECURE_FALLBACK: &str = "AllowInsecureFallback";
 const HOSTNAMES_REQUIRED_MESSAGE: &str = "TLS options and client certificate validation require route hostnames when Gateways share an address";

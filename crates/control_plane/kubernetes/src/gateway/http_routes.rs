@@ -23,7 +23,8 @@ use super::route_problems::RouteProblems;
 use super::session_persistence::SessionPersistence;
 use super::spec::BackendRef;
 use super::timeouts::{RetrySpec, Timeouts};
-use crate::object_store::{ClusterView, Kind, Object};
+use crate::host_ranks::host_rank;
+use crate::object_store::{ClusterView, Kind, Object, TrafficKind};
 use crate::translator::TranslationOutput;
 
 #[derive(Default, Deserialize)]
@@ -125,9 +126,12 @@ impl HttpRouteBuilder<'_> {
         let has_invalid_filter = self.report_invalid_filter(&rule.filters, &field);
         self.problems.has_valid_rule |= !has_invalid_filter && rule.backend_refs.is_empty();
         let mirrors = self.resolve_mirrors(&rule.filters, &field);
+        // Only sessions need the pods that are terminating.
+        let has_sessions = rule.session_persistence.is_some();
+        let traffic = if has_sessions { TrafficKind::Http } else { TrafficKind::Connections };
         let backends = rule.backend_refs.iter().enumerate().map(|(number, reference)| {
             let field = format!("{field}.backendRefs[{number}]");
-            let found = resolve(self.translator, self.view, self.route, &reference.to.to);
+            let found = resolve(self.translator, self.view, self.route, &reference.to.to, traffic);
             let is_valid = !self.report_invalid_filter(&reference.filters, &field);
             self.problems.has_valid_rule |= !has_invalid_filter && is_valid;
             let backend =
@@ -169,7 +173,7 @@ impl HttpRouteBuilder<'_> {
                 continue;
             };
             let to = &mirror.backend_ref;
-            match resolve(self.translator, self.view, self.route, to) {
+            match resolve(self.translator, self.view, self.route, to, TrafficKind::Connections) {
                 Ok(backend) => mirrors.push(Mirror {
                     label: format!("{}-{}", to.namespace(&self.route.namespace), to.name),
                     backend,
@@ -218,7 +222,12 @@ impl HttpRouteBuilder<'_> {
             responding_timeouts: resolved.rule.timeouts.router_timeouts(),
             ..Router::default()
         };
-        if resolved.has_invalid_filter {
+        if attachment.overlaps_other_hosts {
+            router.host_rank = host_rank(attachment.hostnames.first().map_or("", String::as_str));
+        }
+        if attachment.is_closed {
+            router.service = self.output.add_not_found_service(&resolved.location);
+        } else if resolved.has_invalid_filter {
             router.service = format!("{name}-err-wrr");
             self.output.add_service(
                 router.service.clone(),
@@ -302,7 +311,8 @@ fn build_router_tls(attachment: &Attachment) -> RouterTls {
     };
     let hostname = attachment.listener_hostname.clone();
     let listener = Some(RouterGatewayListener { hostname, server_names });
-    RouterTls { options: attachment.tls_options.clone(), listener, ..RouterTls::default() }
+    let options = if attachment.is_closed { "" } else { &attachment.tls_options };
+    RouterTls { options: options.to_owned(), listener, ..RouterTls::default() }
 }
 
 /// Yields the rule index, attachment and match of each router of a route, in a stable order.

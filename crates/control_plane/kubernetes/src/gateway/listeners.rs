@@ -33,6 +33,10 @@ pub(super) struct Listener {
     pub(super) certificate_secrets: Vec<String>,
     /// `None` if no client certificate is requested.
     pub(super) client_cert_policy: Option<ClientCertPolicy>,
+    /// Whether its spec rejects clients without a valid certificate, even if that spec is invalid.
+    pub(super) requires_client_cert: bool,
+    /// Whether it is an HTTPS listener that only its TLS settings keep from being programmed.
+    pub(super) has_invalid_https: bool,
     pub(super) algorithms: TlsAlgorithms,
     /// The name of its TLS options. Empty for the default ones.
     pub(super) tls_options: String,
@@ -155,6 +159,8 @@ impl ListenerResolver<'_> {
                 allowed_namespaces: Some(BTreeSet::new()),
                 certificate_secrets: Vec::new(),
                 client_cert_policy: None,
+                requires_client_cert: false,
+                has_invalid_https: false,
                 algorithms: TlsAlgorithms::default(),
                 tls_options: String::new(),
                 extra_conditions: Vec::new(),
@@ -194,17 +200,30 @@ impl ListenerResolver<'_> {
         claims.claim(spec).map_err(|(reason, message)| {
             vec![Condition { status: true, ..Condition::new_false("Conflicted", reason, message) }]
         })?;
-        listener.certificate_secrets = self.validate_tls(protocol, spec.tls.as_ref())?;
+        let resolved = self.resolve_tls(spec, listener);
+        listener.has_invalid_https = resolved.is_err() && protocol == "HTTPS";
+        resolved
+    }
+
+    fn resolve_tls(
+        &self,
+        spec: &ListenerSpec,
+        listener: &mut Listener,
+    ) -> Result<(), Vec<Condition>> {
         // The Gateway's settings take precedence over the listener's.
         let of_port = self.gateway_spec.tls.validation(spec.port);
         let of_port = of_port.map(|it| (self.gateway, spec.port.to_string(), it));
         let own = spec.tls.as_ref().and_then(|tls| tls.frontend_validation.as_ref());
         let own = own.map(|it| (self.owner, spec.name.clone(), it));
         // Traefik: allows clients without the required certificate.
-        if let Some((owner, place, wanted)) = of_port.or(own).filter(|_| protocol == "HTTPS") {
-            let (check, wrong) =
-                frontend_mtls::parse_validation(self.view, (owner, &place), wanted)?;
-            listener.tls_options.clone_from(&check.tls_options);
+        let validation = of_port.or(own).filter(|_| spec.protocol == "HTTPS");
+        if let Some((owner, place, wanted)) = &validation {
+            listener.requires_client_cert = wanted.mode != frontend_mtls::INSECURE_FALLBACK;
+            listener.tls_options = frontend_mtls::options_name(owner, place);
+        }
+        listener.certificate_secrets = self.validate_tls(&spec.protocol, spec.tls.as_ref())?;
+        if let Some((owner, _, wanted)) = validation {
+            let (check, wrong) = frontend_mtls::parse_validation(self.view, owner, wanted)?;
             listener.client_cert_policy = Some(check);
             listener.extra_conditions.extend(wrong);
         }

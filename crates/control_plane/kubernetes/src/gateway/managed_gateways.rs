@@ -17,7 +17,7 @@ use super::service_per_gateway::{self, GatewayResources, Port};
 use super::spec::{CommonRouteSpec, GatewaySpec, Reference};
 use super::{
     CONTROLLER_NAME, GatewayTranslator, frontend_mtls, http_grpc_conflicts, listener_isolation,
-    statuses, tcp_udp_conflicts, tls_overlaps,
+    precedence, statuses, tcp_udp_conflicts, tls_overlaps,
 };
 use crate::object_store::{ClusterView, Kind, Object};
 
@@ -135,6 +135,7 @@ impl Inventory {
         listener_isolation::enforce(&served, &mut routes);
         tcp_udp_conflicts::resolve(&mut routes);
         frontend_mtls::resolve_hostname_conflicts(&mut routes);
+        precedence::mark_overlapping_hosts(&mut routes);
         let routes = routes.into_iter().map(|(route, parents, accepting)| {
             for listener in accepting {
                 *accepted.entry(listener).or_insert(0_usize) += 1;
@@ -235,7 +236,8 @@ fn policy_ancestors(
         return Vec::new();
     }
     for (route, parents) in routes {
-        let attachments: Vec<_> = parents.iter().flat_map(|parent| &parent.attachments).collect();
+        let attachments = parents.iter().flat_map(|parent| &parent.attachments);
+        let attachments: Vec<_> = attachments.filter(|on| !on.is_closed).collect();
         if attachments.is_empty() {
             continue;
         }

@@ -52,6 +52,9 @@ mod tests {
             protocol: "TLS".to_owned(),
             is_passthrough: true,
             tls_options: String::new(),
+            requires_client_cert: false,
+            is_closed: false,
+            overlaps_other_hosts: false,
             hostnames: Vec::new(),
             excluded_hostnames: Vec::new(),
         }

@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::attachment::{Attachment, RouteParent};
+use super::http_grpc_conflicts::AttachedRoute;
 use super::http_routes::router_candidates;
 use super::match_rules::{GrpcMatch, HttpMatch};
 use super::tcp_routes;
+use crate::host_ranks::OverlappingHostnames;
 use crate::object_store::{Kind, Object};
 
 /// A router that may match the same requests as others.
@@ -86,14 +88,17 @@ impl RouterCandidate {
         self.hostnames.iter().map(String::as_str).chain(nameless)
     }
 
-    /// Returns the names under which other routers may match its requests: its own hostnames, their
-    /// parent wildcards, and the empty name.
-    fn overlapping_hostnames(&self) -> impl Iterator<Item = String> {
+    /// Returns the names under which other routers may take its requests by priority. For an HTTP
+    /// router these are its own, because wider ones yield by their host rank.
+    fn rival_hostnames(&self) -> Vec<String> {
+        if self.scope.1 {
+            return self.hostnames_or_any().map(str::to_owned).collect();
+        }
         let names = self.hostnames.iter().flat_map(|name| {
             let dots = name.match_indices('.').map(|(dot, _)| format!("*{}", &name[dot..]));
             dots.chain([name.clone()])
         });
-        names.chain([String::new()])
+        names.chain([String::new()]).collect()
     }
 }
 
@@ -113,6 +118,23 @@ pub(super) fn split_by_specificity(attachment: &Attachment) -> Vec<Attachment> {
     }
     let groups = groups.into_values().rev();
     groups.map(|hostnames| Attachment { hostnames, ..attachment.clone() }).collect()
+}
+
+/// Marks the attachments of HTTP and gRPC routes whose routers need a host rank.
+pub(super) fn mark_overlapping_hosts(routes: &mut [AttachedRoute]) {
+    let names = |on: &Attachment| match on.hostnames.as_slice() {
+        [] => vec![String::new()],
+        hostnames => hostnames.to_vec(),
+    };
+    let routes =
+        routes.iter_mut().filter(|it| matches!(it.0.kind, Kind::HttpRoute | Kind::GrpcRoute));
+    let parents = routes.flat_map(|(_, parents, _)| parents);
+    let attachments: Vec<_> = parents.flat_map(|parent| &mut parent.attachments).collect();
+    let all: Vec<String> = attachments.iter().flat_map(|on| names(on)).collect();
+    let overlapping = OverlappingHostnames::new(all.iter().map(String::as_str));
+    for on in attachments {
+        on.overlaps_other_hosts = names(on).iter().any(|name| overlapping.contains(name));
+    }
 }
 
 /// Returns, for each route, the priorities that differ from Traefik's, by router index. They differ
@@ -144,9 +166,8 @@ pub(super) fn compute_overrides(
         // Routers of the same rule need no order among themselves.
         for of_rule in equals.chunk_by_mut(|(.., one), (.., other)| one.compare(other).is_eq()) {
             for (place, number, candidate) in &mut *of_rule {
-                let others = candidate
-                    .overlapping_hostnames()
-                    .filter_map(|name| highest.get(&name).copied());
+                let names = candidate.rival_hostnames();
+                let others = names.iter().filter_map(|name| highest.get(name).copied());
                 let others = others.chain(juniors.max_overlapping_priority(candidate));
                 if let Some(other) = others.max().filter(|other| *other >= candidate.priority) {
                     // Priority 0 would select the default.

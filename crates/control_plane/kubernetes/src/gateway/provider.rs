@@ -118,8 +118,14 @@ pub(super) fn watch_queries(settings: &Settings, crd: Option<&KubernetesCrd>) ->
         namespaces.into_iter().flat_map(|it| WatchQuery::in_namespaces(it, &[Kind::Secret])),
     );
     let named = crd.map(|crd| {
-        let queries =
-            WatchQuery::in_namespaces(&crd.namespaces, &[Kind::Middleware, Kind::TraefikService]);
+        let kinds = [
+            Kind::IngressRoute,
+            Kind::IngressRouteTcp,
+            Kind::IngressRouteUdp,
+            Kind::Middleware,
+            Kind::TraefikService,
+        ];
+        let queries = WatchQuery::in_namespaces(&crd.namespaces, &kinds);
         let label_selector = crd.label_selector.clone();
         queries
             .into_iter()

@@ -18,7 +18,7 @@ use super::match_rules::{ANY_SERVER_NAME, exclude_hosts, sni_rule};
 use super::names::router_name;
 use super::precedence::{self, MatchSpecificity, RouterCandidate};
 use super::spec::BackendRef;
-use crate::object_store::{ClusterView, Kind, Object, UpstreamAddress};
+use crate::object_store::{ClusterView, Kind, Object, TrafficKind, UpstreamAddress};
 use crate::translator::TranslationOutput;
 
 #[derive(Default, Deserialize)]
@@ -62,7 +62,13 @@ impl TcpRouteBuilder<'_> {
         for (index, rule) in spec.rules.iter().enumerate() {
             let field = format!("spec.rules[{index}]");
             let found = rule.backend_refs.iter().enumerate().map(|(number, reference)| {
-                let found = resolve(self.translator, self.view, self.route, &reference.to);
+                let found = resolve(
+                    self.translator,
+                    self.view,
+                    self.route,
+                    &reference.to,
+                    TrafficKind::Connections,
+                );
                 let field = format!("{field}.backendRefs[{number}]");
                 let found =
                     found.map_err(|it| self.report_unresolved(it.reason, it.message, &field));

@@ -136,7 +136,7 @@ fn endpoint_slice_change_affects_only_routes_of_its_service() {
 }
 
 #[test]
-fn route_with_more_specific_host_or_match_gets_higher_priority() {
+fn route_with_more_specific_host_or_match_takes_precedence() {
     let check = |first: (&[&str], Value), second: (&[&str], Value)| {
         let route = |name: &str, (hostnames, of): (&[&str], Value)| {
             let rules = json!([{"matches": [of], "backendRefs": [{"name": name, "port": 80}]}]);
@@ -148,7 +148,7 @@ fn route_with_more_specific_host_or_match_gets_higher_priority() {
         let routers = translated(Settings::default(), &cluster).0.http.routers;
         let of = |name: &str| {
             let routers = routers.iter().filter(|(it, _)| it.starts_with(name));
-            routers.map(|(_, router)| router.priority).collect::<Vec<i64>>()
+            routers.map(|(_, router)| (router.host_rank, router.priority)).collect::<Vec<_>>()
         };
         let (first, second) = (of("httproute-shop-web-"), of("httproute-shop-api-"));
         assert!(first.iter().max() > second.iter().min(), "{first:?} {second:?}");

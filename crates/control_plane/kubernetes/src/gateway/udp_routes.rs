@@ -11,7 +11,7 @@ use super::attachment::RouteParent;
 use super::backends::{Backend, BackendRefError, resolve};
 use super::names::router_name;
 use super::tcp_routes::RouteSpec;
-use crate::object_store::{ClusterView, Object, UpstreamAddress};
+use crate::object_store::{ClusterView, Object, TrafficKind, UpstreamAddress};
 use crate::translator::TranslationOutput;
 
 /// Translates a route for all its listeners, and returns its unresolved references.
@@ -38,19 +38,20 @@ pub(super) fn translate(
     let place = route.location("spec.rules[0]");
     let mut found = Vec::new();
     for (number, reference) in rule.backend_refs.iter().enumerate() {
-        let addresses = match resolve(gateways, view, route, &reference.to) {
-            Ok(Backend::Servers(servers)) => servers.addresses,
-            Ok(Backend::Named(name)) => {
-                let message = format!("{name} is not a UDP service");
-                let problem = BackendRefError { reason: "InvalidKind", message };
-                report(problem, &format!("spec.rules[0].backendRefs[{number}]"), output);
-                Vec::new()
-            }
-            Err(problem) => {
-                report(problem, &format!("spec.rules[0].backendRefs[{number}]"), output);
-                Vec::new()
-            }
-        };
+        let addresses =
+            match resolve(gateways, view, route, &reference.to, TrafficKind::Connections) {
+                Ok(Backend::Servers(servers)) => servers.addresses,
+                Ok(Backend::Named(name)) => {
+                    let message = format!("{name} is not a UDP service");
+                    let problem = BackendRefError { reason: "InvalidKind", message };
+                    report(problem, &format!("spec.rules[0].backendRefs[{number}]"), output);
+                    Vec::new()
+                }
+                Err(problem) => {
+                    report(problem, &format!("spec.rules[0].backendRefs[{number}]"), output);
+                    Vec::new()
+                }
+            };
         found.push((reference, addresses));
     }
     for on in parents.iter().flat_map(|parent| &parent.attachments) {

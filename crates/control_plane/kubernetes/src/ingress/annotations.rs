@@ -54,25 +54,41 @@ pub(super) struct ParsedAnnotations<T> {
     pub(super) annotations: T,
     /// `false` if an error in them could leave a route unprotected.
     pub(super) is_safe_to_serve: bool,
+    /// The lowercase keys, such as `router.tls`, that are left out because their values are invalid.
+    pub(super) invalid_keys: Vec<String>,
     pub(super) diagnostics: Vec<Diagnostic>,
 }
 
 pub(super) fn parse_ingress(object: &Object) -> ParsedAnnotations<RouterAnnotations> {
-    let ParsedAnnotations { annotations, is_safe_to_serve, diagnostics } =
+    let ParsedAnnotations { annotations, is_safe_to_serve, invalid_keys, diagnostics } =
         parse::<IngressAnnotationRoot>(object);
-    ParsedAnnotations { annotations: annotations.router, is_safe_to_serve, diagnostics }
+    ParsedAnnotations {
+        annotations: annotations.router,
+        is_safe_to_serve,
+        invalid_keys,
+        diagnostics,
+    }
 }
 
 pub(super) fn parse_service(object: &Object) -> ParsedAnnotations<ServiceAnnotations> {
-    let ParsedAnnotations { annotations, is_safe_to_serve, diagnostics } =
+    let ParsedAnnotations { annotations, is_safe_to_serve, invalid_keys, diagnostics } =
         parse::<ServiceAnnotationRoot>(object);
-    ParsedAnnotations { annotations: annotations.service, is_safe_to_serve, diagnostics }
+    ParsedAnnotations {
+        annotations: annotations.service,
+        is_safe_to_serve,
+        invalid_keys,
+        diagnostics,
+    }
 }
 
 fn parse<T: Default + serde::de::DeserializeOwned>(object: &Object) -> ParsedAnnotations<T> {
     let origin = object.location("annotation").to_string();
     let pairs = object.annotations.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let mut decoded = Labels::from_annotations(&origin, PREFIX, pairs).decode_settings::<T>();
+    let decode = |pairs: &[(&str, &str)]| {
+        Labels::from_annotations(&origin, PREFIX, pairs.iter().copied()).decode_settings::<T>()
+    };
+    let pairs = Vec::from_iter(pairs);
+    let mut decoded = decode(&pairs);
 
     for found in decoded.diagnostics.iter_mut().filter(|_| object.source_tree.is_some()) {
         let name = found.place.as_ref().and_then(|place| place.file.strip_prefix(&*origin));
@@ -84,8 +100,21 @@ fn parse<T: Default + serde::de::DeserializeOwned>(object: &Object) -> ParsedAnn
     // Traefik: any unknown key drops the whole Ingress.
     let is_safe_to_serve = value.is_some() && decoded.diagnostics.iter().all(is_ignorable);
     decoded.diagnostics.extend(unknown_section_warnings(object));
-    let annotations = value.unwrap_or_default();
-    ParsedAnnotations { annotations, is_safe_to_serve, diagnostics: decoded.diagnostics }
+    let mut invalid_keys = Vec::new();
+    // The routers that fail closed need the valid annotations to match the same requests.
+    let annotations = value.unwrap_or_else(|| {
+        let (valid, invalid): (Vec<_>, Vec<_>) =
+            pairs.iter().partition(|pair| decode(&[**pair]).value.is_some());
+        let keys = invalid.iter().filter_map(|(name, _): &(&str, &str)| name.split_once('/'));
+        invalid_keys.extend(keys.map(|(_, key)| key.to_ascii_lowercase()));
+        decode(&valid).value.unwrap_or_default()
+    });
+    ParsedAnnotations {
+        annotations,
+        is_safe_to_serve,
+        invalid_keys,
+        diagnostics: decoded.diagnostics,
+    }
 }
 
 /// Warns about annotations outside `router` and `service`. Traefik ignores them, and many clusters

@@ -2,6 +2,7 @@
 
 mod annotations;
 mod precedence;
+mod references;
 mod routes;
 pub(crate) mod spec;
 #[cfg(test)]
@@ -89,13 +90,14 @@ fn watch_queries(settings: &Settings, crd: Option<&KubernetesCrd>) -> Vec<WatchQ
             .into_iter()
             .map(|query| WatchQuery { label_selector: settings.label_selector.clone(), ..query }),
     );
-    // Reuse the CRD provider's watches on Middlewares and on the Secrets with their users.
+    // Reuse the CRD provider's watches on what annotations refer to, and on the Secrets with users.
     let namespaces = crd.map(|crd| &crd.namespaces);
     queries.extend(
         namespaces.into_iter().flat_map(|it| WatchQuery::in_namespaces(it, &[Kind::Secret])),
     );
     queries.extend(crd.into_iter().flat_map(|crd| {
-        let queries = WatchQuery::in_namespaces(&crd.namespaces, &[Kind::Middleware]).into_iter();
+        let kinds = [Kind::Middleware, Kind::ServersTransport, Kind::TlsOption];
+        let queries = WatchQuery::in_namespaces(&crd.namespaces, &kinds).into_iter();
         queries.map(|query| WatchQuery { label_selector: crd.label_selector.clone(), ..query })
     }));
     if let Some((namespace, _)) = published_service(settings)
@@ -176,7 +178,7 @@ impl Translator for IngressTranslator<'_> {
         let default = default.map(|ingress| ingress.id.clone());
         let mut parts = Vec::new();
         let mut secrets = std::collections::BTreeMap::new();
-        let rivals = precedence::find_overlaps(&ours, self.0.strict_prefix_matching);
+        let rivals = precedence::find_overlaps(&ours);
         for (ingress, rivals) in ours.into_iter().zip(rivals) {
             for secret in spec::tls_secret_names(ingress) {
                 secrets.entry(format!("{}/{secret}", ingress.namespace)).or_insert(

@@ -1,20 +1,21 @@
 //! Ingress route precedence. Routers are ordered by rule length, but Kubernetes puts exact paths
 //! before prefixes and exact hosts before wildcards, across all Ingresses.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use super::routes::{host_rule, path_rule};
+use super::routes::path_rule;
 use super::spec::{IngressSpec, Path, PathType};
-use crate::object_store::Object;
+use crate::host_ranks::{OverlappingHostnames, host_rank};
+use crate::object_store::{ClusterView, Kind, Object};
 
 /// The routes that overlap those of one Ingress.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct OverlappingRoutes {
     /// For each host and exact path, the longest prefix that also matches it.
     longest_prefixes: BTreeMap<(String, String), String>,
-    /// For each host, the length of the longest wildcard rule that also matches it.
-    wildcard_rule_lengths: BTreeMap<String, usize>,
+    /// The hosts that a wildcard covers, and the wildcards that cover a host.
+    hosts: BTreeSet<String>,
 }
 
 impl OverlappingRoutes {
@@ -26,17 +27,16 @@ impl OverlappingRoutes {
         let more = prefix.and_then(|prefix| {
             length("PathPrefix", prefix).checked_sub(length("Path", &path.path))
         });
-        let more =
-            more.map_or(0, |more| more + 1) + self.wildcard_rule_lengths.get(host).unwrap_or(&0);
-        match more {
-            0 => 0,
-            more => i64::try_from(rule.len() + more).unwrap_or(i64::MAX),
-        }
+        more.map_or(0, |more| i64::try_from(rule.len() + more + 1).unwrap_or(i64::MAX))
+    }
+
+    pub(super) fn host_rank(&self, host: &str) -> u8 {
+        if self.hosts.contains(host) { host_rank(host) } else { 0 }
     }
 }
 
 /// Computes the overlapping routes of each Ingress.
-pub(super) fn find_overlaps(ingresses: &[&Arc<Object>], is_strict: bool) -> Vec<OverlappingRoutes> {
+pub(super) fn find_overlaps(ingresses: &[&Arc<Object>]) -> Vec<OverlappingRoutes> {
     let specs: Vec<Arc<IngressSpec>> =
         ingresses.iter().map(|ingress| ingress.cached_spec().unwrap_or_default()).collect();
     let contends =
@@ -45,42 +45,25 @@ pub(super) fn find_overlaps(ingresses: &[&Arc<Object>], is_strict: bool) -> Vec<
         return vec![OverlappingRoutes::default(); specs.len()];
     }
     let mut prefixes: HashSet<(&str, &str)> = HashSet::new();
-    let mut wildcards: HashMap<&str, usize> = HashMap::new();
-    // The shortest rule of each host.
-    let mut shortest: HashMap<&str, usize> = HashMap::new();
+    let mut hosts = Vec::new();
     for (ingress, spec) in ingresses.iter().zip(&specs) {
-        let annotation = |name: &str| {
-            ingress.annotation(&format!("traefik.ingress.kubernetes.io/router.{name}"))
-        };
-        let (syntax, matcher) = (annotation("rulesyntax"), annotation("pathmatcher"));
+        let matcher = ingress.annotation("traefik.ingress.kubernetes.io/router.pathmatcher");
         for (host, path) in paths(spec) {
-            let matcher = match (path.path_type, matcher) {
-                (PathType::Exact, _) => "Path",
-                (PathType::ImplementationSpecific, Some(matcher)) if !matcher.is_empty() => matcher,
-                _ => "PathPrefix",
+            let is_prefix = match path.path_type {
+                PathType::Exact => false,
+                PathType::Prefix => true,
+                PathType::ImplementationSpecific => {
+                    matches!(matcher, None | Some("" | "PathPrefix"))
+                }
             };
-            if matcher == "PathPrefix" {
+            if is_prefix {
                 prefixes.insert((host, &path.path));
             }
-            let of_path = match path.path.as_str() {
-                "" => 0,
-                path => " && ".len() + path_rule(matcher, path, is_strict).len(),
-            };
-            let length = host_rule(host, syntax.unwrap_or_default()).len() + of_path;
-            match host.strip_prefix("*.") {
-                // Respect an explicit priority.
-                Some(_) if annotation("priority").is_some() => {}
-                Some(domain) => {
-                    let longest = wildcards.entry(domain).or_default();
-                    *longest = length.max(*longest);
-                }
-                None => {
-                    let known = shortest.entry(host).or_insert(length);
-                    *known = length.min(*known);
-                }
-            }
+            // As in Traefik, a rule without a host competes by its length alone.
+            hosts.extend(Some(host).filter(|host| !host.is_empty()));
         }
     }
+    let hosts = OverlappingHostnames::new(hosts.iter().copied());
     let of_ingress = |spec: &IngressSpec| {
         let mut overlaps = OverlappingRoutes::default();
         for (host, path) in paths(spec) {
@@ -94,18 +77,34 @@ pub(super) fn find_overlaps(ingresses: &[&Arc<Object>], is_strict: bool) -> Vec<
                     overlaps.longest_prefixes.insert(place, prefix.to_owned());
                 }
             }
-            let wider = host.split_once('.').and_then(|(_, domain)| wildcards.get(domain));
-            let wider = wider.filter(|_| !host.starts_with("*."));
-            if let Some(longest) =
-                wider.filter(|it| shortest.get(host).is_some_and(|own| own <= it))
-            {
-                overlaps.wildcard_rule_lengths.insert(host.to_owned(), *longest);
+            if hosts.contains(host) {
+                overlaps.hosts.insert(host.to_owned());
             }
         }
         overlaps
     };
     specs.iter().map(|spec| of_ingress(spec)).collect()
 }
+
+/// Returns the priority for an Ingress whose own is invalid. It may have been meant to outrank any
+/// route of its namespace for the same hosts. It is 0 if none of them has a priority.
+pub(super) fn priority_above_neighbors(view: &ClusterView<'_>, ingress: &Object) -> i64 {
+    let own: Arc<IngressSpec> = ingress.cached_spec().unwrap_or_default();
+    let hosts: HashSet<&str> = paths(&own).map(|(host, _)| host).collect();
+    let ingresses = view.list_in_namespace(Kind::Ingress, &ingress.namespace).filter_map(|other| {
+        let priority = other.annotation("traefik.ingress.kubernetes.io/router.priority")?;
+        let spec: Arc<IngressSpec> = other.cached_spec()?;
+        let shares_host = paths(&spec).any(|(host, _)| hosts.contains(host));
+        priority.trim().parse::<i32>().ok().filter(|_| shares_host)
+    });
+    let default_max = paths(&own).map(|(host, path)| host.len() + 2 * path.path.len()).max();
+    let default_max = i64::try_from(default_max.unwrap_or_default() + MATCHERS_LENGTH_MAX);
+    let highest = ingresses.max().map(|highest| i64::from(highest) + 1);
+    highest.map_or(0, |highest| highest.max(default_max.unwrap_or_default()))
+}
+
+/// The length of a rule without its host and paths.
+const MATCHERS_LENGTH_MAX: usize = 50;
 
 fn paths(spec: &IngressSpec) -> impl Iterator<Item = (&str, &Path)> {
     spec.rules.iter().flatten().flat_map(|rule| {

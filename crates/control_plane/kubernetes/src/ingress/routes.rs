@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use config::SourceLocation;
-use config::dynamic::{Router, ServersLoadBalancer, Service};
+use config::dynamic::{Router, RouterTls, ServersLoadBalancer, Service};
 use config::static_config::KubernetesIngress as Settings;
 
 use super::annotations::{self, ParsedAnnotations, RouterAnnotations, ServiceAnnotations};
-use super::precedence::OverlappingRoutes;
+use super::precedence::{self, OverlappingRoutes};
+use super::references::AnnotationReferences;
 use super::spec::{IngressSpec, PathType, Rule, ServiceBackend};
 use crate::names::{normalize_name, quote, short_hash};
 use crate::object_store::{ClusterView, Kind, Object, ResolveOptions, ServicePort, TrafficKind};
@@ -47,28 +48,33 @@ struct IngressRouterBuilder<'a> {
 
 impl IngressRouterBuilder<'_> {
     fn translate(&mut self, has_default: bool) {
-        let ParsedAnnotations { mut annotations, is_safe_to_serve, diagnostics } =
+        let ParsedAnnotations { mut annotations, is_safe_to_serve, invalid_keys, diagnostics } =
             annotations::parse_ingress(self.object);
         self.output.content.diagnostics.extend(diagnostics);
         self.fails_closed = !is_safe_to_serve;
-        if let Err(problem) = self.check_cross_provider(&annotations) {
-            self.report_invalid(problem, "add the namespace to crossProviderNamespaces", "");
+        let options = (Kind::TlsOption, annotations.tls.as_mut().map(|tls| &mut tls.options));
+        if let Err(problem) =
+            self.references(self.object).resolve(&mut annotations.middlewares, options)
+        {
+            self.report_invalid(problem, CROSS_PROVIDER_HINT, "");
             self.fails_closed = true;
+            annotations.tls.iter_mut().for_each(|tls| tls.options.clear());
         }
         if self.fails_closed {
             annotations.middlewares.clear();
-            annotations.tls.iter_mut().for_each(|tls| tls.options.clear());
         }
+        if invalid_keys.iter().any(|key| key == "router.priority") {
+            annotations.priority = precedence::priority_above_neighbors(self.view, self.object);
+        }
+        let is_tls_unknown = annotations.tls.is_none()
+            && invalid_keys.iter().any(|key| key.starts_with("router.tls"));
         let spec: IngressSpec = match self.object.parse_spec() {
             Ok(spec) => spec,
             Err(problem) => return self.report_invalid(problem, "", "spec"),
         };
-        if has_default && !self.fails_closed {
+        if has_default {
             self.add_default_backend(&spec, &annotations);
-        } else if !has_default
-            && spec.default_backend.is_some()
-            && spec.rules.iter().all(Vec::is_empty)
-        {
+        } else if spec.default_backend.is_some() && spec.rules.iter().all(Vec::is_empty) {
             let hint = "the oldest Ingress without rules provides it";
             self.report_invalid(
                 "the cluster already has a default backend".to_owned(),
@@ -86,23 +92,17 @@ impl IngressRouterBuilder<'_> {
                     true => name.clone(),
                     false => format!("{name}-{}", short_hash(&router.rule)),
                 };
+                if is_tls_unknown {
+                    let secure = Router { tls: Some(RouterTls::default()), ..router.clone() };
+                    self.output.add_router(format!("{name}-{}", short_hash("tls")), secure, &place);
+                }
                 self.output.add_router(name, router, &place);
             }
         }
     }
 
-    /// Checks `crossProviderNamespaces`. References in annotations are always cross-provider.
-    fn check_cross_provider(&self, annotations: &RouterAnnotations) -> Result<(), String> {
-        let allowed = &self.settings.cross_provider_namespaces;
-        let has_options = annotations.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
-        let refers = has_options || !annotations.middlewares.is_empty();
-        match allowed.is_empty() || !refers || allowed.contains(&self.object.namespace) {
-            true => Ok(()),
-            false => Err(format!(
-                "namespace {} is not allowed to reference middlewares and TLS options of other providers",
-                self.object.namespace
-            )),
-        }
+    fn references<'a>(&'a self, container: &'a Object) -> AnnotationReferences<'a> {
+        AnnotationReferences { settings: self.settings, view: self.view, container }
     }
 
     fn add_default_backend(&mut self, spec: &IngressSpec, annotations: &RouterAnnotations) {
@@ -114,7 +114,11 @@ impl IngressRouterBuilder<'_> {
                 field,
             );
         };
-        let Some(service) = self.add_service("default-backend", backend, field) else { return };
+        let service = match self.fails_closed {
+            true => Some(self.output.add_not_found_service(&self.object.location(field))),
+            false => self.add_service("default-backend", backend, field),
+        };
+        let Some(service) = service else { return };
         let router = Router {
             rule: "PathPrefix(\"/\")".to_owned(),
             priority: i64::from(i32::MIN),
@@ -151,14 +155,18 @@ impl IngressRouterBuilder<'_> {
             let path_rule = (!path.path.is_empty()).then(|| path_rule(matcher, &path.path, strict));
             let rules: Vec<String> = host.into_iter().chain(path_rule).collect();
             let rule_text = rules.join(" && ");
-            let priority = match annotations.priority {
-                0 => self.overlaps.priority(&rule.host, path, &rule_text, strict),
-                priority => priority,
+            let (priority, host_rank) = match annotations.priority {
+                0 => (
+                    self.overlaps.priority(&rule.host, path, &rule_text, strict),
+                    self.overlaps.host_rank(&rule.host),
+                ),
+                priority => (priority, 0),
             };
             let name = format!("{}-{}-{}{}", object.namespace, object.name, rule.host, path.path);
             let router = Router {
                 rule: rule_text,
                 priority,
+                host_rank,
                 rule_syntax: annotations.rule_syntax.clone(),
                 service,
                 ..base_router(annotations)
@@ -178,32 +186,34 @@ impl IngressRouterBuilder<'_> {
         annotations: &RouterAnnotations,
         field: &str,
     ) -> Option<String> {
-        let has_middlewares = !annotations.middlewares.is_empty();
+        let has_tls_options = annotations.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
+        let may_have_guard = !annotations.middlewares.is_empty() || has_tls_options;
         let Some(backend) = backend.filter(|_| !self.fails_closed) else {
-            let is_closed = self.fails_closed || has_middlewares;
+            let is_closed = self.fails_closed || may_have_guard;
             return is_closed
                 .then(|| self.output.add_not_found_service(&self.object.location(field)));
         };
         let namespace = &*self.object.namespace;
-        let name = normalize_name(&format!("{namespace}-{}-{}", backend.name, backend.port()));
-        let name = self.view.service_name(name, (Kind::Service, namespace, &*backend.name));
-        // A router with a missing service fails closed if one of its middlewares controls access.
-        self.add_service(&name, backend, field).or(has_middlewares.then_some(name))
+        let usual = normalize_name(&format!("{namespace}-{}-{}", backend.name, backend.port()));
+        let name =
+            self.view.service_name(usual.clone(), (Kind::Service, namespace, &*backend.name));
+        self.add_service(&name, backend, field).or_else(|| match name == usual {
+            _ if !may_have_guard => None,
+            // A router with a missing service fails closed if it has access control.
+            true => Some(name),
+            // Its last known good version may use the name that another Service has now.
+            false => Some(self.output.add_not_found_service(&self.object.location(field))),
+        })
     }
 
     /// Adds the service of a path and returns its name, if it can be resolved.
     fn add_service(&mut self, name: &str, backend: &ServiceBackend, field: &str) -> Option<String> {
         let namespace = &self.object.namespace;
         let object = self.view.get(Kind::Service, namespace, &backend.name);
-        let annotations = match object {
-            Some(object) => {
-                let ParsedAnnotations { annotations, is_safe_to_serve, diagnostics: found } =
-                    annotations::parse_service(object);
-                self.output.content.diagnostics.extend(found);
-                if !is_safe_to_serve {
-                    return Some(self.output.add_not_found_service(&self.object.location(field)));
-                }
-                annotations
+        let annotations = match object.map(|object| self.read_service_annotations(object)) {
+            Some(Some(annotations)) => annotations,
+            Some(None) => {
+                return Some(self.output.add_not_found_service(&self.object.location(field)));
             }
             None => ServiceAnnotations::default(),
         };
@@ -250,6 +260,21 @@ impl IngressRouterBuilder<'_> {
         Some(name.to_owned())
     }
 
+    /// Returns `None` if the paths to the Service must fail closed.
+    fn read_service_annotations(&mut self, service: &Object) -> Option<ServiceAnnotations> {
+        let ParsedAnnotations { mut annotations, is_safe_to_serve, diagnostics, .. } =
+            annotations::parse_service(service);
+        self.output.content.diagnostics.extend(diagnostics);
+        let transport = (Kind::ServersTransport, Some(&mut annotations.servers_transport));
+        if let Err(problem) =
+            self.references(service).resolve(&mut annotations.middlewares, transport)
+        {
+            self.output.warn("invalid-service", problem, CROSS_PROVIDER_HINT, service.location(""));
+            return None;
+        }
+        is_safe_to_serve.then_some(annotations)
+    }
+
     fn report_invalid(&mut self, problem: String, hint: &str, field: &str) {
         self.output.warn("invalid-router", problem, hint, self.object.location(field));
     }
@@ -287,7 +312,7 @@ fn base_router(annotations: &RouterAnnotations) -> Router {
 }
 
 /// Returns the rule for a non-empty host.
-pub(super) fn host_rule(host: &str, rule_syntax: &str) -> String {
+fn host_rule(host: &str, rule_syntax: &str) -> String {
     match host.strip_prefix("*.") {
         Some(domain) if rule_syntax == "v2" => {
             let pattern = format!("{{subdomain:[a-zA-Z0-9-]+}}.{domain}");
@@ -318,3 +343,5 @@ fn upstream_scheme<'a>(configured: &'a str, port: &ServicePort) -> &'a str {
         configured => configured,
     }
 }
+
+const CROSS_PROVIDER_HINT: &str = "add the namespace to crossProviderNamespaces";

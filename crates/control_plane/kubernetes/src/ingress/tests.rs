@@ -120,7 +120,8 @@ fn host_and_path_precedence_holds_across_ingresses() {
         let (http, _) = translate(&settings(), &objects);
         let of = |name: &str| {
             let router = http.routers.iter().find(|(router, _)| router.starts_with(name));
-            priority(router.expect("a router").1)
+            let router = router.expect("a router").1;
+            (router.host_rank, priority(router))
         };
         assert!(of("shop-1-") > of("shop-2-"), "{:?}", http.routers);
     };

@@ -32,6 +32,21 @@ pub(super) fn resolve(
     ingress: &Object,
     backend: &ServiceBackend,
 ) -> BackendEndpoints {
+    let mut found = resolve_own(settings, view, ingress, backend);
+    let other = ingress.nginx_annotation("default-backend").filter(|name| *name != backend.name);
+    if let Some(name) = other.filter(|_| found.servers.is_empty()) {
+        found.servers = first_port_servers(settings, view, &ingress.namespace, name);
+    }
+    found
+}
+
+/// Resolves a backend to the servers of its own Service.
+pub(super) fn resolve_own(
+    settings: &Settings,
+    view: &ClusterView<'_>,
+    ingress: &Object,
+    backend: &ServiceBackend,
+) -> BackendEndpoints {
     let by_cluster_ip = ingress.nginx_flag("service-upstream") == Some(true);
     let found = resolve_servers(
         settings,
@@ -41,19 +56,15 @@ pub(super) fn resolve(
         &backend.port(),
         by_cluster_ip,
     );
-    let problem = match found {
+    match found {
         Ok(found) if !found.servers.is_empty() => {
             let is_tls_port = found.port.implies_https()
                 || found.port.port == 8443
                 || found.port.app_protocol.is_some_and(|it| it.eq_ignore_ascii_case("https"));
-            return BackendEndpoints { servers: found.servers, error: None, is_tls_port };
+            BackendEndpoints { servers: found.servers, error: None, is_tls_port }
         }
-        Ok(_) => None,
-        Err(problem) => Some(problem),
-    };
-    let other = ingress.nginx_annotation("default-backend").filter(|name| *name != backend.name);
-    let servers = other.map(|name| first_port_servers(settings, view, &ingress.namespace, name));
-    BackendEndpoints { servers: servers.unwrap_or_default(), error: problem, is_tls_port: false }
+        found => BackendEndpoints { servers: Vec::new(), error: found.err(), is_tls_port: false },
+    }
 }
 
 /// Returns the servers of a Service's first port.

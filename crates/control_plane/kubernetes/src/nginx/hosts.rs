@@ -3,6 +3,7 @@
 //! A host is the translation unit: one Ingress with a regex turns all paths of the host into
 //! regexes, and client certificates, aliases and server snippets apply to the whole host.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,12 +26,15 @@ pub(super) struct Ingress {
     pub(super) is_rejected: bool,
     /// Whether access to its paths is restricted.
     pub(super) is_restricted: bool,
+    /// Whether a `modsecurity-snippet` in its namespace writes a persistent collection.
+    pub(super) has_own_collections: bool,
 }
 
 impl PartialEq for Ingress {
     fn eq(&self, other: &Self) -> bool {
         self.object.is_equivalent(&other.object)
             && (self.is_rejected, self.is_restricted) == (other.is_rejected, other.is_restricted)
+            && self.has_own_collections == other.has_own_collections
     }
 }
 
@@ -47,14 +51,14 @@ pub(super) struct Host {
     pub(super) server_snippet: String,
     /// The Ingress that defines the client certificate requirements.
     pub(super) client_tls_ingress: Option<Rc<Ingress>>,
+    /// The Ingresses that define other requirements, which only their own namespaces' paths get.
+    pub(super) displaced_client_tls: Vec<Rc<Ingress>>,
     /// The Ingress that enables TLS passthrough.
     pub(super) passthrough_ingress: Option<Rc<Ingress>>,
     /// Whether any Ingress has a certificate for the host.
     pub(super) has_certificate: bool,
-    /// The base value above which its router priorities start.
-    pub(super) base_priority: i64,
-    /// The base priority for its wildcard aliases.
-    pub(super) alias_base_priority: i64,
+    /// Whether one of its names is wider or narrower than another.
+    pub(super) overlaps_others: bool,
 }
 
 /// A path of a host, like an nginx `location`.
@@ -66,6 +70,8 @@ pub(super) struct Location {
     pub(super) path_index: Option<usize>,
     /// Breaks ties between regexes of equal length. The higher value wins.
     pub(super) regex_order: usize,
+    /// The number of newer Ingresses on the host.
+    pub(super) seniority: usize,
     pub(super) aliases: Vec<String>,
     /// The variant of the host, with or without `www.`, that redirects here.
     pub(super) redirect_from: Option<String>,
@@ -97,6 +103,21 @@ impl Ingress {
         })
     }
 
+    /// Returns `true` if its own annotations admit only some clients.
+    pub(super) fn has_guard(&self) -> bool {
+        GUARD_ANNOTATIONS.iter().any(|name| self.object.nginx_annotation(name).is_some())
+    }
+
+    /// Returns `true` if this rejected Ingress must keep a path that `other` also has: it would win
+    /// if it were valid, and `other` is no copy with the same guards.
+    fn displaces(&self, other: &Self) -> bool {
+        let lacks_guard = GUARD_ANNOTATIONS.iter().any(|name| {
+            let own = self.object.nginx_annotation(name);
+            own.is_some() && own != other.object.nginx_annotation(name)
+        });
+        lacks_guard && compare_age(&self.object, &other.object).is_lt()
+    }
+
     fn hosts(&self) -> impl Iterator<Item = &str> {
         self.spec.rules.iter().flatten().map(|rule| rule.host.as_str())
     }
@@ -105,7 +126,16 @@ impl Ingress {
 impl Location {
     /// Returns `true` if the path is a regex. A rejected Ingress only affects its own paths.
     pub(super) fn is_regex(&self, host: &Host) -> bool {
-        host.uses_regex || self.ingress.is_rejected && enables_regex(&self.ingress.object)
+        let Ingress { object, is_rejected, is_restricted, .. } = &*self.ingress;
+        // Taken literally, such a path would leave its requests to a broader one.
+        let is_meant_as_regex = || {
+            object.nginx_annotation("use-regex").is_some()
+                && object.nginx_flag("use-regex").is_none()
+                && !is_valid_strict_path(self.path())
+        };
+        host.uses_regex
+            || *is_rejected && enables_regex(object)
+            || *is_restricted && is_meant_as_regex()
     }
 
     pub(super) fn spec_path(&self) -> Option<&Path> {
@@ -131,10 +161,11 @@ impl Location {
 pub(super) fn build_table(settings: &Settings, view: &ClusterView<'_>) -> HostTable {
     let mut objects: Vec<_> =
         view.list(Kind::Ingress).filter(|ingress| is_selected(settings, view, ingress)).collect();
-    // ingress-nginx orders Ingresses created in the same second by descending name.
-    objects.sort_by(|a, b| a.created_at.cmp(&b.created_at).then_with(|| b.id.cmp(&a.id)));
+    objects.sort_by(|one, other| compare_age(one, other));
+    let writers = objects.iter().filter(|object| modsecurity::writes_collections(object));
+    let writing_namespaces: HashSet<&str> = writers.map(|object| &*object.namespace).collect();
     let mut sites = HostTable::default();
-    for object in objects {
+    for &object in &objects {
         let mut problems = annotations::check_annotations(object);
         let (spec, refusal) = match object.parse_spec::<IngressSpec>() {
             Ok(spec) => {
@@ -148,12 +179,31 @@ pub(super) fn build_table(settings: &Settings, view: &ClusterView<'_>) -> HostTa
         let spec = if is_rejected && is_canary(object) { IngressSpec::default() } else { spec };
         problems.extend(refusal);
         let is_restricted = is_rejected || restricts_access(settings, object);
-        let ingress = Ingress { object: Arc::clone(object), spec, is_rejected, is_restricted };
+        let has_own_collections = writing_namespaces.contains(&*object.namespace);
+        let object = Arc::clone(object);
+        let ingress = Ingress { object, spec, is_rejected, is_restricted, has_own_collections };
         sites.ingresses.push((Rc::new(ingress), problems));
     }
     sites.assign_paths();
+    sites.finalize_hosts(settings);
     sites
 }
+
+/// ingress-nginx orders Ingresses created in the same second by descending name.
+fn compare_age(one: &Object, other: &Object) -> Ordering {
+    one.created_at.cmp(&other.created_at).then_with(|| other.id.cmp(&one.id))
+}
+
+/// The annotations that admit only some clients.
+const GUARD_ANNOTATIONS: [&str; 7] = [
+    "allowlist-source-range",
+    "auth-secret",
+    "auth-tls-secret",
+    "auth-type",
+    "auth-url",
+    "denylist-source-range",
+    "whitelist-source-range",
+];
 
 fn is_selected(settings: &Settings, view: &ClusterView<'_>, ingress: &Object) -> bool {
     if !settings.watch_namespace_selector.is_empty()
@@ -259,12 +309,12 @@ impl HostTable {
         let all: Vec<Rc<Ingress>> = self.ingresses.iter().map(|(it, _)| Rc::clone(it)).collect();
         let (canaries, mut regular): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|it| is_canary(&it.object));
-        // Rejected Ingresses come last, and fail closed only on paths that no other Ingress has.
+        // Rejected Ingresses come last, and fail closed on the paths that they take.
         regular.sort_by_key(|ingress| ingress.is_rejected);
         let known: HashSet<&str> = regular.iter().flat_map(|ingress| ingress.hosts()).collect();
         let mut canaries = Canaries::new(&canaries);
         let mut aliases: HashMap<String, String> = HashMap::new();
-        let mut taken: HashMap<HostPathKey, String> = HashMap::new();
+        let mut owners = PathOwners::default();
         let mut found: HashMap<String, Vec<AnnotationDiagnostic>> = HashMap::new();
         for ingress in &regular {
             let object = &ingress.object;
@@ -283,7 +333,10 @@ impl HostTable {
                 own.into_iter().filter(|alias| !known.contains(alias.as_str())).collect();
             let rules = ingress.spec.rules.as_deref().unwrap_or_default();
             let is_default = rules.is_empty() && ingress.spec.default_backend.is_some();
-            if is_default && !ingress.is_rejected && self.default_backend.is_none() {
+            let default = self.default_backend.as_ref();
+            let is_first = default
+                .map_or(!ingress.is_rejected || ingress.has_guard(), |it| ingress.displaces(it));
+            if is_default && is_first {
                 self.default_backend = Some(Rc::clone(ingress));
             }
             for (number, rule) in rules.iter().enumerate() {
@@ -291,9 +344,6 @@ impl HostTable {
                     .hosts
                     .entry(rule.host.clone())
                     .or_insert_with(|| Host { name: rule.host.clone(), ..Host::default() });
-                if !ingress.is_rejected {
-                    host.apply_annotations(ingress);
-                }
                 host.has_certificate |= has_certificate(object);
                 // The first host that claims an alias gets it.
                 let own = own.iter().filter(|alias| {
@@ -304,20 +354,19 @@ impl HostTable {
                 let own: Vec<String> = own.cloned().collect();
                 let mut redirected = www_redirect_source(object, &rule.host, &known);
                 let paths = rule.http.iter().flat_map(|http| &http.paths).enumerate();
-                for (place, path) in paths.filter(|(_, path)| path.backend.service.is_some()) {
+                // A path that cannot be served still keeps its requests from a broader one.
+                let is_kept = |path: &Path| path.backend.service.is_some() || ingress.has_guard();
+                for (place, path) in paths.filter(|(_, path)| is_kept(path)) {
                     let key = host_path_key(&rule.host, path);
-                    let owner = taken.entry(key.clone()).or_insert_with(|| object.id.clone());
-                    if *owner != object.id && ingress.is_rejected {
-                        continue;
-                    }
-                    if *owner != object.id {
+                    if let Err(owner) = owners.claim(host, Some(key.clone()), ingress) {
                         let words = format!(
                             "path {:?} of {:?} is already served by the older Ingress {owner}",
                             path.path, rule.host
                         );
                         let field = format!("spec.rules[{number}].http.paths[{place}]");
+                        let problem = router_diagnostic(&field, words, "remove one of the two");
                         let found = found.entry(object.id.clone()).or_default();
-                        found.push(router_diagnostic(&field, words, "remove one of the two"));
+                        found.extend((!ingress.is_rejected).then_some(problem));
                         continue;
                     }
                     host.locations.push(Location {
@@ -325,18 +374,24 @@ impl HostTable {
                         rule_index: number,
                         path_index: Some(place),
                         regex_order: 0,
+                        seniority: 0,
                         aliases: own.clone(),
                         redirect_from: redirected.take(),
                         canary: canaries.take_for_path(ingress, path, &key),
                     });
                 }
                 let is_first = !rules[..number].iter().any(|before| before.host == rule.host);
-                if ingress.spec.default_backend.is_some() && is_first {
+                let has_default = ingress.spec.default_backend.is_some() && is_first;
+                // Of several default backends, the routers' ranks select the oldest.
+                if has_default
+                    && (owners.claim(host, None, ingress).is_ok() || !ingress.is_rejected)
+                {
                     host.locations.push(Location {
                         ingress: Rc::clone(ingress),
                         rule_index: number,
                         path_index: None,
                         regex_order: 0,
+                        seniority: 0,
                         aliases: own.clone(),
                         redirect_from: redirected.take(),
                         canary: None,
@@ -348,6 +403,16 @@ impl HostTable {
             problems.extend(found.remove(&ingress.object.id).unwrap_or_default());
             problems.extend(canaries.unused_diagnostic(ingress));
         }
+    }
+
+    /// Computes the settings that apply to all paths of each host.
+    fn finalize_hosts(&mut self, settings: &Settings) {
+        let mut ingresses_by_host: HashMap<&str, Vec<Rc<Ingress>>> = HashMap::new();
+        for (ingress, _) in self.ingresses.iter().filter(|(it, _)| !is_canary(&it.object)) {
+            for host in ingress.hosts() {
+                ingresses_by_host.entry(host).or_default().push(Rc::clone(ingress));
+            }
+        }
         // A wildcard certificate covers every host below it.
         let certified =
             self.hosts.iter().filter(|(name, host)| host.has_certificate && name.starts_with("*."));
@@ -355,9 +420,38 @@ impl HostTable {
         for (name, host) in &mut self.hosts {
             let domain = name.find('.').map(|dot| &name[dot..]);
             host.has_certificate |= domain.is_some_and(|domain| certified.contains(domain));
-            host.finalize();
+            let ingresses = ingresses_by_host.remove(name.as_str()).unwrap_or_default();
+            host.apply_annotations(settings, &ingresses);
+            host.finalize(&ingresses);
         }
-        precedence::rank_hosts(&mut self.hosts);
+        precedence::mark_overlapping_hosts(&mut self.hosts);
+    }
+}
+
+/// The Ingress that has each path of a host. The default backend has no key.
+#[derive(Default)]
+struct PathOwners(HashMap<(String, Option<HostPathKey>), Rc<Ingress>>);
+
+impl PathOwners {
+    /// Gives a path to an Ingress. The error is the ID of another one that keeps it.
+    fn claim(
+        &mut self,
+        host: &mut Host,
+        key: Option<HostPathKey>,
+        ingress: &Rc<Ingress>,
+    ) -> Result<(), String> {
+        let place = (host.name.clone(), key.clone());
+        let owner = self.0.entry(place).or_insert_with(|| Rc::clone(ingress));
+        if Rc::ptr_eq(owner, ingress) {
+            return Ok(());
+        }
+        if !ingress.is_rejected || !ingress.displaces(owner) {
+            return Err(owner.object.id.clone());
+        }
+        let name = &host.name;
+        host.locations.retain(|it| it.spec_path().map(|path| host_path_key(name, path)) != key);
+        *owner = Rc::clone(ingress);
+        Ok(())
     }
 }
 
@@ -369,11 +463,13 @@ fn has_certificate(ingress: &Object) -> bool {
 impl Host {
     /// Returns the first Ingress that restricts access to the host.
     pub(super) fn restricting_ingress(&self) -> Option<&Object> {
-        let served = self.locations.iter().map(|location| &location.ingress);
-        let mut served = served.filter(|ingress| !ingress.is_rejected);
-        let conditional = served.find(|ingress| {
-            let says = |name| ingress.object.nginx_annotation(name).is_some();
-            ingress.is_restricted || says("server-snippet") || says("auth-tls-secret")
+        let mut all = self.locations.iter().map(|location| &location.ingress);
+        let conditional = all.find(|ingress| match ingress.is_rejected {
+            true => ingress.has_guard(),
+            false => {
+                let has_snippet = ingress.object.nginx_annotation("server-snippet").is_some();
+                ingress.is_restricted || has_snippet || ingress.asks_for_certificate()
+            }
         });
         conditional.map(|ingress| &*ingress.object)
     }
@@ -383,8 +479,8 @@ impl Host {
         self.uses_regex && self.has_restricted_paths
     }
 
-    /// Computes the settings that apply to all paths of the host.
-    fn finalize(&mut self) {
+    /// Computes what depends on all paths of the host. `ingresses` name it, oldest first.
+    fn finalize(&mut self, ingresses: &[Rc<Ingress>]) {
         let served = || self.locations.iter().filter(|location| !location.ingress.is_rejected);
         let aliases = served().flat_map(|location| location.aliases.clone());
         let aliases: BTreeSet<String> = aliases.collect();
@@ -408,32 +504,9 @@ impl Host {
                 aliases.iter().chain(location.aliases.iter().filter(|it| !aliases.contains(*it)));
             location.aliases = all.cloned().collect();
             location.regex_order = paths.partition_point(|path| path.as_str() < location.path());
-        }
-    }
-
-    /// Records the host-wide annotations of an Ingress.
-    fn apply_annotations(&mut self, ingress: &Rc<Ingress>) {
-        let object = &ingress.object;
-        if object.nginx_flag("ssl-passthrough") == Some(true) && !self.name.is_empty() {
-            self.passthrough_ingress.get_or_insert_with(|| Rc::clone(ingress));
-        }
-        if self.server_snippet.is_empty() {
-            self.server_snippet =
-                object.nginx_annotation("server-snippet").unwrap_or_default().to_owned();
-        }
-        let secures = ["auth-tls-secret", "ssl-protocols"]
-            .iter()
-            .any(|it| object.nginx_annotation(it).is_some());
-        let has_secret = |it: &Rc<Ingress>| it.object.nginx_annotation("auth-tls-secret").is_some();
-        // An Ingress that requires client certificates takes precedence over one that only sets
-        // protocols.
-        if secures
-            && self
-                .client_tls_ingress
-                .as_ref()
-                .is_none_or(|it| !has_secret(it) && has_secret(ingress))
-        {
-            self.client_tls_ingress = Some(Rc::clone(ingress));
+            let is_newer =
+                |it: &Rc<Ingress>| compare_age(&it.object, &location.ingress.object).is_gt();
+            location.seniority = ingresses.len() - ingresses.partition_point(|it| !is_newer(it));
         }
     }
 }

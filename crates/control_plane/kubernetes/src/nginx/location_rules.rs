@@ -33,8 +33,12 @@ pub(super) struct Rank {
     pub(super) path_len: usize,
     /// Breaks ties between regexes of equal length.
     pub(super) regex_order: usize,
-    /// A rejected Ingress yields to other Ingresses with the same path.
-    pub(super) is_accepted: bool,
+    /// A default backend yields to the path `/`.
+    pub(super) is_path: bool,
+    /// A rejected Ingress yields to other Ingresses with the same path, unless it has a guard.
+    pub(super) keeps_path: bool,
+    /// Of two spellings of one path, the older Ingress's wins.
+    pub(super) seniority: usize,
     /// Rules that opt in to or out of a canary precede the other rules of the same path.
     pub(super) canary_rank: u8,
 }
@@ -57,7 +61,9 @@ impl Rank {
             is_exact: is_exact && !is_pattern,
             path_len: written.len(),
             regex_order: if host.uses_regex { location.regex_order } else { 0 },
-            is_accepted: !location.ingress.is_rejected,
+            is_path: location.path_index.is_some(),
+            keeps_path: !location.ingress.is_rejected || location.ingress.has_guard(),
+            seniority: location.seniority,
             canary_rank: 0,
         }
     }
@@ -78,7 +84,7 @@ pub(super) fn build_rules(host: &Host, location: &Location) -> Vec<Rule> {
         alias: String::new(),
         unnormalized_regex: String::new(),
         // Aliases must not raise a path above that of another Ingress.
-        priority: host.base_priority + own,
+        priority: own,
         rank,
     }];
     rules.extend(wildcards.iter().enumerate().map(|(index, alias)| {
@@ -86,7 +92,7 @@ pub(super) fn build_rules(host: &Host, location: &Location) -> Vec<Rule> {
         Rule {
             suffix: format!("-alias-{index}"),
             // An exact host with the same path wins, even if its name has the same length.
-            priority: host.alias_base_priority + len_i64(&text) - 1,
+            priority: len_i64(&text) - 1,
             text,
             alias: (*alias).to_owned(),
             unnormalized_regex: String::new(),
@@ -147,7 +153,7 @@ pub(super) fn unnormalized_fallback_rules(host: &Host, location: &Location) -> V
         let rank = Rank { is_unnormalized: true, path_len: 0, ..Rank::new(host, location) };
         Rule {
             suffix: format!("-respelled-others{alias}"),
-            priority: host.base_priority.max(host.alias_base_priority) + len_i64(&text),
+            priority: len_i64(&text),
             text,
             alias: alias.to_owned(),
             unnormalized_regex: "/".to_owned(),
@@ -186,7 +192,7 @@ pub(super) fn encoded_traversal_rule(host: &Host, location: &Location) -> Rule {
     let rank = Rank { is_unnormalized: true, path_len: usize::MAX, ..Rank::new(host, location) };
     Rule {
         suffix: "-hidden-dots".to_owned(),
-        priority: host.base_priority.max(host.alias_base_priority) + len_i64(&text),
+        priority: len_i64(&text),
         text,
         alias: String::new(),
         unnormalized_regex: ".".to_owned(),

@@ -1,25 +1,27 @@
 //! Translation of annotations to middlewares, in nginx's order and with Traefik's names.
 
+mod cors;
 mod external_auth;
 
 use std::time::Duration;
 
+use config::SourceLocation;
 use config::dynamic::{
     BasicAuth, DigestAuth, Headers, InFlightReq, IpAllowList, IpStrategy, Middleware,
     NginxAccessRestrictions, NginxAnnotationAction, NginxBuffering, NginxErrorPages,
     NginxIngressPath, NginxPassClientCert, NginxRedirect, NginxRedirectScope, NginxRequestBuffer,
-    NginxRewrite, NginxSnippet, RateLimit, Retry, SourceCriterion,
+    NginxRewrite, NginxSnippet, RateLimit, Retry, SourceCriterion, Waf, WafCollectionScope,
 };
 use config::secret_resource_refs::Account;
 use config::static_config::KubernetesIngressNginx as Settings;
 
 use super::backends::{body_bytes_max, nginx_middleware};
-use super::hosts::Host;
+use super::hosts::{Host, Ingress};
 use super::location_rules;
-use super::modsecurity::waf_settings;
+use super::modsecurity::{collection_scope, waf_settings};
 use super::secrets::{self, ClientTls};
-use crate::names::escape_regex;
 use crate::object_store::{ClusterView, Object};
+use crate::translator::TranslationOutput;
 
 /// The inputs for building the middlewares of a path.
 pub(super) struct MiddlewareBuilder<'a> {
@@ -34,10 +36,32 @@ pub(super) struct MiddlewareBuilder<'a> {
     pub(super) users: Option<Vec<String>>,
     pub(super) custom_headers: Vec<(String, String)>,
     pub(super) auth_headers: String,
+    collection_scope: Option<WafCollectionScope>,
 }
 
 /// A middleware's name suffix and its settings.
 type NamedMiddleware = (&'static str, Middleware);
+
+/// Adds the middlewares of a router, and returns the names that the router lists. A chain lists the
+/// suffixes of its members, which precede it.
+pub(super) fn add_middlewares(
+    output: &mut TranslationOutput,
+    router: &str,
+    steps: Vec<NamedMiddleware>,
+    location: &SourceLocation,
+) -> Vec<String> {
+    let mut names = Vec::new();
+    for (suffix, mut middleware) in steps {
+        for member in middleware.chain.iter_mut().flat_map(|chain| &mut chain.middlewares) {
+            *member = format!("{router}-{member}");
+            names.retain(|name| name != member);
+        }
+        let name = format!("{router}-{suffix}");
+        output.add_middleware(name.clone(), middleware, location);
+        names.push(name);
+    }
+    names
+}
 
 impl<'a> MiddlewareBuilder<'a> {
     /// Resolves referenced Secrets and ConfigMaps. The error is a user-facing message, and the path
@@ -46,9 +70,10 @@ impl<'a> MiddlewareBuilder<'a> {
         settings: &'a Settings,
         view: &ClusterView<'_>,
         host: &'a Host,
-        ingress: &'a Object,
+        ingress: &'a Ingress,
         location: &'a NginxIngressPath,
     ) -> Result<Self, String> {
+        let (collection_scope, ingress) = (collection_scope(ingress), &*ingress.object);
         let users = match ingress.nginx_annotation("auth-type") {
             None => None,
             Some("basic" | "digest") => Some(secrets::load_users(settings, view, ingress)?),
@@ -69,6 +94,7 @@ impl<'a> MiddlewareBuilder<'a> {
             users,
             custom_headers,
             auth_headers,
+            collection_scope,
         })
     }
 
@@ -120,9 +146,12 @@ impl<'a> MiddlewareBuilder<'a> {
         steps.extend(self.build_rate_limits());
         steps.extend(self.build_ip_lists()?);
         let waf = waf_settings(self.settings, self.ingress);
+        let waf = waf.map(|waf| Waf { collection_scope: self.collection_scope.clone(), ..waf });
         steps.extend(
             waf.map(|waf| ("waf", Middleware { waf: Some(waf.into()), ..Middleware::default() })),
         );
+        // Before `auth-url`, whose server may decide by these headers, but after the WAF.
+        steps.extend(self.build_client_cert_headers());
         if !self.is_acme_challenge() {
             steps.extend(self.build_password_auth());
             steps.extend(self.build_external_auth(is_tls)?.map(|auth| (name_of_auth, auth)));
@@ -134,13 +163,6 @@ impl<'a> MiddlewareBuilder<'a> {
                 "vhost",
                 self.build_action(NginxAnnotationAction::UpstreamHost(host.to_owned())),
             ));
-        }
-        if let Some(tls) = self.client_tls.filter(|tls| tls.requests_client_cert) {
-            let passes = tls.forwards_certificate;
-            let authorities = tls.ca_certificates.clone();
-            let action = NginxPassClientCert { passes, authorities, crls: tls.crls.clone() };
-            let action = self.build_action(NginxAnnotationAction::ClientCertificate(action));
-            steps.push(("pass-certificate-to-upstream", action));
         }
         if !self.custom_headers.is_empty() {
             let custom_response_headers = self.custom_headers.iter().cloned().collect();
@@ -176,6 +198,15 @@ impl<'a> MiddlewareBuilder<'a> {
             ..NginxAccessRestrictions::default()
         };
         Some(("client-certificate", self.build_action(NginxAnnotationAction::Access(access))))
+    }
+
+    /// Returns the middleware that replaces the client's `ssl-client-*` headers with the real ones.
+    fn build_client_cert_headers(&self) -> Option<NamedMiddleware> {
+        let tls = self.client_tls.filter(|tls| tls.requests_client_cert)?;
+        let (passes, authorities) = (tls.forwards_certificate, tls.ca_certificates.clone());
+        let action = NginxPassClientCert { passes, authorities, crls: tls.crls.clone() };
+        let action = self.build_action(NginxAnnotationAction::ClientCertificate(action));
+        Some(("pass-certificate-to-upstream", action))
     }
 
     /// Returns `true` for the ACME HTTP-01 challenge path, which is exempt from authentication and
@@ -291,38 +322,6 @@ impl<'a> MiddlewareBuilder<'a> {
             .then(|| ("buffering", self.build_action(NginxAnnotationAction::Buffering(buffering))))
     }
 
-    fn build_cors(&self) -> Option<NamedMiddleware> {
-        if self.ingress.nginx_flag("enable-cors") != Some(true) {
-            return None;
-        }
-        let list = |name, default: &str| {
-            let words = default.split(',').filter(|word| !word.is_empty()).map(str::to_owned);
-            self.ingress.nginx_list(name).unwrap_or_else(|| words.collect())
-        };
-        // A wildcard matches one label.
-        let (patterns, origins): (Vec<String>, Vec<String>) = list("cors-allow-origin", "*")
-            .into_iter()
-            .partition(|origin| origin != "*" && origin.contains('*'));
-        let pattern = |origin: &String| {
-            let pattern = escape_regex(origin).replacen(r"\*", "[A-Za-z0-9-]+", 1);
-            format!("(?i)^{pattern}$")
-        };
-        let headers = Headers {
-            access_control_allow_credentials: self.ingress.nginx_flag("cors-allow-credentials")
-                != Some(false),
-            access_control_allow_headers: list("cors-allow-headers", CORS_HEADERS),
-            access_control_allow_methods: list("cors-allow-methods", CORS_METHODS),
-            access_control_allow_origin_list: origins,
-            access_control_allow_origin_list_regex: patterns.iter().map(pattern).collect(),
-            access_control_expose_headers: list("cors-expose-headers", ""),
-            access_control_max_age: Some(
-                self.ingress.nginx_number("cors-max-age").unwrap_or(1_728_000),
-            ),
-            ..Headers::default()
-        };
-        Some(("cors", Middleware { headers: Some(headers), ..Middleware::default() }))
-    }
-
     fn build_rewrite(&self) -> Option<NamedMiddleware> {
         let target = self.ingress.nginx_annotation("rewrite-target")?;
         let is_change = target != self.location.path;
@@ -337,19 +336,30 @@ impl<'a> MiddlewareBuilder<'a> {
     fn build_rate_limits(&self) -> Vec<NamedMiddleware> {
         let number = |name| self.ingress.nginx_number(name).filter(|number| *number > 0);
         let factor = number("limit-burst-multiplier").unwrap_or(5);
+        // As in ingress-nginx, all paths and hosts of an Ingress share each limit.
+        let group = |name: &str| format!("{} {name}", self.ingress.id);
         let rate = |name, seconds| {
             let average = number(name)?;
             let period = config::Duration::from(Duration::from_secs(seconds));
             let burst = average.saturating_mul(factor);
             let source_criterion = ip_strategy(self.settings).map(ip_source_criterion);
-            let limit =
-                RateLimit { average, period, burst, source_criterion, ..RateLimit::default() };
+            let limit_group = group(name);
+            let limit = RateLimit {
+                average,
+                period,
+                burst,
+                source_criterion,
+                limit_group,
+                ..RateLimit::default()
+            };
             Some(Middleware { rate_limit: Some(limit), ..Middleware::default() })
         };
         let connections = number("limit-connections").map(|amount| {
             let source_criterion =
                 Some(ip_source_criterion(ip_strategy(self.settings).unwrap_or_default()));
-            let limit = InFlightReq { amount, source_criterion, ..InFlightReq::default() };
+            let limit_group = group("limit-connections");
+            let limit =
+                InFlightReq { amount, source_criterion, limit_group, ..InFlightReq::default() };
             Middleware { in_flight_req: Some(limit), ..Middleware::default() }
         });
         let limits = [
@@ -433,10 +443,6 @@ impl<'a> MiddlewareBuilder<'a> {
         Some(("retry", Middleware { retry: Some(retry), ..Middleware::default() }))
     }
 }
-
-const CORS_HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,\
-                            Cache-Control,Content-Type,Range,Authorization";
-const CORS_METHODS: &str = "GET,PUT,POST,DELETE,PATCH,OPTIONS";
 
 fn ip_source_criterion(strategy: IpStrategy) -> SourceCriterion {
     SourceCriterion { ip_strategy: Some(strategy), ..SourceCriterion::default() }

@@ -7,6 +7,7 @@
 mod annotations;
 mod backends;
 mod canaries;
+mod host_settings;
 mod hosts;
 mod location_rules;
 mod middlewares;
@@ -63,6 +64,8 @@ struct NginxProvider {
 struct StaticContext {
     /// Entry points without TLS.
     plain_entry_points: Vec<String>,
+    /// Whether there are entry points for HTTP, and all have TLS.
+    is_https_only: bool,
     /// Whether the `kubernetesIngress` provider also serves Ingresses without a class.
     has_ingress_provider: bool,
 }
@@ -78,7 +81,9 @@ impl StaticContext {
         plain_entry_points.sort();
         let other = configuration.providers.kubernetes_ingress.as_ref();
         let has_ingress_provider = other.is_some_and(|other| other.ingress_class.is_empty());
-        Self { plain_entry_points, has_ingress_provider }
+        let has_tls = configuration.entry_points.values().any(|it| it.http.tls.is_some());
+        let is_https_only = has_tls && plain_entry_points.is_empty();
+        Self { plain_entry_points, is_https_only, has_ingress_provider }
     }
 }
 
@@ -239,6 +244,18 @@ impl NginxTranslator<'_> {
         }
     }
 
+    /// Returns `false` if no entry point is for plain HTTP. A router for none would get all of them.
+    fn serves_plain_http(&self) -> bool {
+        !self.static_context.is_https_only || !self.settings.http_entry_point.is_empty()
+    }
+
+    fn router_tls(&self, is_tls: bool, options: &str) -> Option<RouterTls> {
+        // Without a section, the router gets its entry point's TLS options and resolver.
+        let inherits = options.is_empty() && !self.serves_plain_http();
+        (is_tls && !inherits)
+            .then(|| RouterTls { options: options.to_owned(), ..RouterTls::default() })
+    }
+
     /// Builds the diagnostics and the status of an Ingress.
     fn build_ingress_report(
         &self,
@@ -288,8 +305,8 @@ impl NginxTranslator<'_> {
             }
             let service = backends::build_plain_service(servers);
             output.add_service(name, service, &place);
-            for is_tls in [false, true] {
-                let (name, router) = self.default_router(is_tls);
+            for (name, router) in [false, true].into_iter().filter_map(|it| self.default_router(it))
+            {
                 output.add_router(name, router, &place);
             }
             return output;
@@ -297,10 +314,13 @@ impl NginxTranslator<'_> {
         let Some(ingress) = ingress else { return output };
         let (object, backend) = (&ingress.object, ingress.spec.default_backend.as_ref());
         let place = object.location("spec.defaultBackend");
+        if ingress.is_rejected {
+            return self.close_default_backend(ingress, output);
+        }
         let Some(backend) = backend.and_then(|backend| backend.service.as_ref()) else {
             let problem = "resource backends are not supported; use a service backend".to_owned();
             output.warn("invalid-router", problem, "", place);
-            return output;
+            return self.close_default_backend(ingress, output);
         };
         let about = NginxIngressPath {
             namespace: object.namespace.clone(),
@@ -312,7 +332,7 @@ impl NginxTranslator<'_> {
         };
         let host = Host::default();
         let found = backends::resolve(self.settings, view, object, backend);
-        let ready = MiddlewareBuilder::new(self.settings, view, &host, object, &about).and_then(
+        let ready = MiddlewareBuilder::new(self.settings, view, &host, ingress, &about).and_then(
             |mut steps| {
                 steps.server_count = found.servers.len();
                 let transport = backends::build_transport(self.settings, view, object)?;
@@ -323,7 +343,7 @@ impl NginxTranslator<'_> {
             Ok(ready) => ready,
             Err(problem) => {
                 output.warn("invalid-router", problem, "the default backend is ignored", place);
-                return output;
+                return self.close_default_backend(ingress, output);
             }
         };
         let transport_name =
@@ -341,26 +361,38 @@ impl NginxTranslator<'_> {
             backends::build_service(object, scheme, "/", found.servers, transport_name, guard);
         output.add_service(name.clone(), service, &place);
         for (is_tls, steps) in [false, true].into_iter().zip(steps) {
-            let (name, mut router) = self.default_router(is_tls);
-            for (kind, middleware) in steps {
-                let name = format!("{name}-{kind}");
-                output.add_middleware(name.clone(), middleware, &place);
-                router.middlewares.push(name);
-            }
+            let Some((name, mut router)) = self.default_router(is_tls) else { continue };
+            router.middlewares = middlewares::add_middlewares(&mut output, &name, steps, &place);
             output.add_router(name, router, &place);
         }
         output
     }
 
-    fn default_router(&self, is_tls: bool) -> (String, Router) {
+    /// Keeps the requests of an unusable default backend from other routers, if it has a guard.
+    fn close_default_backend(
+        &self,
+        ingress: &Ingress,
+        mut output: TranslationOutput,
+    ) -> TranslationOutput {
+        let place = ingress.object.location("spec.defaultBackend");
+        let routers = [false, true].into_iter().filter_map(|is_tls| self.default_router(is_tls));
+        for (name, router) in routers.filter(|_| ingress.has_guard()) {
+            let service = output.add_not_found_service(&place);
+            output.add_router(name, Router { service, ..router }, &place);
+        }
+        output
+    }
+
+    fn default_router(&self, is_tls: bool) -> Option<(String, Router)> {
         let router = Router {
             entry_points: self.entry_points(is_tls),
             rule: "PathPrefix(\"/\")".to_owned(),
             priority: i64::from(i32::MIN),
             service: DEFAULT_BACKEND.to_owned(),
-            tls: is_tls.then(RouterTls::default),
+            tls: self.router_tls(is_tls, ""),
             ..Router::default()
         };
-        (format!("{DEFAULT_BACKEND}{}", if is_tls { "-tls" } else { "" }), router)
+        let name = format!("{DEFAULT_BACKEND}{}", if is_tls { "-tls" } else { "" });
+        (is_tls || self.serves_plain_http()).then_some((name, router))
     }
 }

@@ -1,8 +1,9 @@
 //! Translation of ModSecurity annotations and provider options to WAF settings.
 
-use config::dynamic::Waf;
+use config::dynamic::{Waf, WafCollectionScope};
 use config::static_config::KubernetesIngressNginx as Settings;
 
+use super::hosts::Ingress;
 use super::modsecurity_snippet::split_directives;
 use crate::object_store::Object;
 
@@ -50,6 +51,31 @@ pub(super) fn waf_settings(settings: &Settings, ingress: &Object) -> Option<Waf>
     let rules = if needs_folder { Waf::default().rules } else { "".into() };
     Some(Waf { rules, directives: written, ..Waf::default() })
 }
+
+/// Returns the scope that keeps a snippet's values in the persistent collections from other
+/// namespaces. The operator's rules may block clients by such values.
+pub(super) fn collection_scope(ingress: &Ingress) -> Option<WafCollectionScope> {
+    ingress.has_own_collections.then(|| WafCollectionScope {
+        name: ingress.object.namespace.clone(),
+        confines_writes: writes_collections(&ingress.object),
+    })
+}
+
+/// Returns `true` if the snippet of an Ingress may change a persistent collection, or select the
+/// record that other rules change. A doubtful word counts.
+pub(super) fn writes_collections(ingress: &Object) -> bool {
+    let Some(snippet) = ingress.nginx_annotation("modsecurity-snippet") else { return false };
+    let text = split_directives(snippet).concat().to_ascii_lowercase();
+    // Line continuations and quotes may stand anywhere.
+    let text = text.replace(|it: char| it.is_whitespace() || "\\'\"!".contains(it), "");
+    let is_persistent = |target: &str| !target.starts_with(":tx.");
+    RECORD_ACTIONS.iter().any(|action| text.contains(action))
+        || text.split("setvar").skip(1).any(is_persistent)
+}
+
+/// The actions other than `setvar` that write a persistent collection, or select its record.
+const RECORD_ACTIONS: [&str; 6] =
+    ["initcol", "setsid", "setuid", "setrsc", "expirevar", "deprecatevar"];
 
 /// Parses an annotation that enables a protection. An invalid value enables it, unless it clearly
 /// means no.

@@ -6,7 +6,7 @@ use config::SourceLocation;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{
     NginxAnnotationAction, NginxIngressPath, NginxRedirect, NginxRedirectScope, Router,
-    RouterObservability, RouterTls, ServersLoadBalancer, Service, TcpRouter, TcpRouterTls,
+    RouterObservability, ServersLoadBalancer, Service, TcpRouter, TcpRouterTls,
     TcpServersLoadBalancer, TcpService,
 };
 
@@ -15,9 +15,9 @@ use super::NginxTranslator;
 use super::backends::{self, nginx_middleware};
 use super::hosts::{Host, Location};
 use super::location_rules::{self, Rank, RouterMatch, Rule, len_i64};
-use super::middlewares::{MiddlewareBuilder, ip_strategy};
+use super::middlewares::{MiddlewareBuilder, add_middlewares, ip_strategy};
 use super::names::unique_name;
-use super::secrets::{ClientTls, resolve_client_tls};
+use super::secrets::{ClientTls, resolve_client_tls, resolve_displaced_client_tls};
 use crate::ingress::spec::ServiceBackend;
 use crate::names::normalize_name;
 use crate::object_store::{ClusterView, Kind as ObjectKind, Object};
@@ -116,7 +116,10 @@ impl HostRouterBuilder<'_> {
                 "spec.defaultBackend".to_owned(),
             ),
         };
-        let Some(backend) = location.backend() else { return };
+        let backend = location.backend();
+        if backend.is_none() && !location.ingress.has_guard() {
+            return;
+        }
         let context = PathContext {
             location,
             ingress,
@@ -128,14 +131,6 @@ impl HostRouterBuilder<'_> {
                 .ok()
                 .and_then(|tls| tls.as_ref())
                 .map_or_else(String::new, |tls| tls.name.clone()),
-        };
-        let about = NginxIngressPath {
-            namespace: ingress.namespace.clone(),
-            ingress: ingress.name.clone(),
-            service: backend.name.clone(),
-            port: backend.port().to_string(),
-            path: location.spec_path().map_or_else(String::new, |path| path.path.clone()),
-            ip_strategy: ip_strategy(self.translator.settings),
         };
         let has_others = self.host.locations.len() > 1 || location.path() != "/";
         if location.ingress.is_restricted && has_others && !self.has_traversal_guard {
@@ -157,14 +152,15 @@ impl HostRouterBuilder<'_> {
         }
         // Fail closed: a path must not be open without its protection, and no broader path may take
         // its requests.
-        let instead = if location.ingress.is_rejected {
-            self.output.add_not_found_service(&context.source_location)
-        } else if let Err(problem) = self.translate_path(&context, backend, &about, tls) {
-            let hint = "its paths return 503 until this is fixed";
-            self.output.warn("invalid-router", problem, hint, context.source_location.clone());
-            self.add_unavailable_service(&context.source_location)
-        } else {
-            return;
+        let backend = backend.filter(|_| !location.ingress.is_rejected);
+        let instead = match backend.map(|backend| self.translate_path(&context, backend, tls)) {
+            Some(Ok(())) => return,
+            Some(Err(problem)) => {
+                let hint = "its paths return 503 until this is fixed";
+                self.output.warn("invalid-router", problem, hint, context.source_location.clone());
+                self.add_unavailable_service(&context.source_location)
+            }
+            None => self.output.add_not_found_service(&context.source_location),
         };
         for (rule, is_tls) in context.router_variants() {
             self.add_router(&context, rule, &instead, is_tls, Vec::new());
@@ -176,13 +172,23 @@ impl HostRouterBuilder<'_> {
         &mut self,
         context: &PathContext<'_>,
         backend: &ServiceBackend,
-        about: &NginxIngressPath,
         tls: &Result<Option<ClientTls>, String>,
     ) -> Result<(), String> {
         let (settings, view, ingress) = (self.translator.settings, self.view, context.ingress);
-        let mut steps = MiddlewareBuilder::new(settings, view, self.host, ingress, about)?;
-        // Client TLS applies to the whole host, whichever Ingress configures it.
-        steps.client_tls = tls.as_ref().map_err(Clone::clone)?.as_ref();
+        let about = NginxIngressPath {
+            namespace: ingress.namespace.clone(),
+            ingress: ingress.name.clone(),
+            service: backend.name.clone(),
+            port: backend.port().to_string(),
+            path: context.location.spec_path().map_or_else(String::new, |path| path.path.clone()),
+            ip_strategy: ip_strategy(settings),
+        };
+        let mut steps =
+            MiddlewareBuilder::new(settings, view, self.host, &context.location.ingress, &about)?;
+        // Client TLS applies to the whole host, but never replaces that of another namespace.
+        let of_host = tls.as_ref().map_err(Clone::clone)?.as_ref();
+        let own = resolve_displaced_client_tls(settings, view, self.host, &ingress.namespace)?;
+        steps.client_tls = own.as_ref().or(of_host);
         let service = match context.location.path_index {
             Some(_) => format!(
                 "{}-{}-{}-{}",
@@ -228,7 +234,7 @@ impl HostRouterBuilder<'_> {
             middleware: &guard,
         };
         let plain = self.add_upstreams(context, &plan);
-        let ends_tls = context.rules.iter().any(|rule| !self.is_passed_through(rule, true));
+        let ends_tls = context.rules.iter().any(|rule| self.needs_router(rule, true));
         let secure = (ends_tls && scheme != plan.scheme)
             .then(|| self.add_upstreams(context, &UpstreamPlan { suffix: "-tls", scheme, ..plan }));
         let of = |is_tls: bool| secure.as_ref().filter(|_| is_tls).unwrap_or(&plain);
@@ -275,17 +281,13 @@ impl HostRouterBuilder<'_> {
         is_tls: bool,
         steps: &MiddlewareBuilder<'_>,
     ) -> Result<(), String> {
-        if self.is_passed_through(rule, is_tls) {
+        if !self.needs_router(rule, is_tls) {
             return Ok(());
         }
         let name = router_name(context, &rule.suffix, is_tls);
         let errors = self.add_error_service(context, &name, steps);
-        let mut names = Vec::new();
-        for (kind, middleware) in steps.build_all(is_tls, errors)? {
-            let name = format!("{name}-{kind}");
-            self.output.add_middleware(name.clone(), middleware, &context.source_location);
-            names.push(name);
-        }
+        let steps = steps.build_all(is_tls, errors)?;
+        let names = add_middlewares(&mut self.output, &name, steps, &context.source_location);
         self.add_router(context, rule, service, is_tls, names);
         Ok(())
     }
@@ -329,7 +331,7 @@ impl HostRouterBuilder<'_> {
         is_tls: bool,
         middlewares: Vec<String>,
     ) {
-        if self.is_passed_through(rule, is_tls) {
+        if !self.needs_router(rule, is_tls) {
             return;
         }
         let name = router_name(context, &rule.suffix, is_tls);
@@ -337,25 +339,32 @@ impl HostRouterBuilder<'_> {
             rule: rule.text.clone(),
             service: service.to_owned(),
             middlewares,
+            host_rank: self.host.rank_of(if rule.alias.is_empty() {
+                &self.host.name
+            } else {
+                &rule.alias
+            }),
             ..self.base_router(context, is_tls)
         };
         self.router_matches.push(RouterMatch::new(self.host, context.location, rule, name.clone()));
         self.output.add_router(name, router, &context.source_location);
     }
 
-    /// Returns `true` if TLS passthrough takes these connections, so no router is needed. Wildcard
-    /// aliases are not passed through.
-    fn is_passed_through(&self, rule: &Rule, is_tls: bool) -> bool {
-        is_tls && self.is_passthrough && rule.alias.is_empty()
+    /// Returns `false` if no entry point or TLS passthrough leaves such requests to a router.
+    /// Wildcard aliases are not passed through.
+    fn needs_router(&self, rule: &Rule, is_tls: bool) -> bool {
+        match is_tls {
+            true => !self.is_passthrough || !rule.alias.is_empty(),
+            false => self.translator.serves_plain_http(),
+        }
     }
 
     fn base_router(&self, context: &PathContext<'_>, is_tls: bool) -> Router {
         let access_logs = context.ingress.nginx_flag("enable-access-log");
         let observability = RouterObservability { access_logs, ..RouterObservability::default() };
-        let tls = RouterTls { options: context.tls_options.clone(), ..RouterTls::default() };
         Router {
             entry_points: self.translator.entry_points(is_tls),
-            tls: is_tls.then_some(tls),
+            tls: self.translator.router_tls(is_tls, &context.tls_options),
             observability: access_logs.is_some().then_some(observability),
             ..Router::default()
         }
@@ -364,6 +373,9 @@ impl HostRouterBuilder<'_> {
     /// Adds the redirect from `www.` to the bare host, or the reverse.
     fn add_www_redirect(&mut self, context: &PathContext<'_>, service: &str, is_tls: bool) {
         let Some(other) = &context.location.redirect_from else { return };
+        if !is_tls && !self.translator.serves_plain_http() {
+            return;
+        }
         let name = format!("{}-from-to-www-redirect", router_name(context, "", is_tls));
         let to = format!("$pass_access_scheme://{}$request_uri", self.host.name);
         let redirect = NginxRedirect { to, status: 308, whom: NginxRedirectScope::All };
@@ -374,9 +386,7 @@ impl HostRouterBuilder<'_> {
         self.output.add_middleware(name.clone(), redirect, &context.source_location);
         let mut router = self.base_router(context, is_tls);
         router.rule = location_rules::redirect_rule(other);
-        if self.host.base_priority > 0 {
-            router.priority = self.host.base_priority + len_i64(&router.rule);
-        }
+        router.host_rank = self.host.rank_of(other);
         router.service = service.to_owned();
         router.middlewares = vec![name.clone()];
         self.output.add_router(name, router, &context.source_location);

@@ -8,6 +8,7 @@ use super::names::unique_name;
 use crate::object_store::{
     ClusterView, Kind, Object, find_secret, object_id, read_ca, read_crl, read_value,
 };
+use crate::reference_policy::{Destination, ReferencePolicy};
 
 /// A reference to a Secret or ConfigMap in an annotation.
 pub(super) struct SecretName {
@@ -25,7 +26,9 @@ impl SecretName {
     ) -> Result<Self, String> {
         let (namespace, name) =
             reference.split_once('/').unwrap_or((&ingress.namespace, reference));
-        if namespace != ingress.namespace && !settings.allow_cross_namespace_resources {
+        let allows_cross_namespace = settings.allow_cross_namespace_resources;
+        let policy = ReferencePolicy { allows_cross_namespace, ..ReferencePolicy::default() };
+        if !policy.permits(ingress, Destination::Namespace(namespace)) {
             return Err(format!(
                 "{annotation} references {reference} in another namespace; set allowCrossNamespaceResources to allow that"
             ));
@@ -144,15 +147,42 @@ pub(super) struct ClientTls {
     pub(super) forwards_certificate: bool,
 }
 
-/// Parses `auth-tls-…` and `ssl-protocols`. The error is a user-facing message.
+/// Parses the `auth-tls-…` and `ssl-protocols` of a host. The error is a user-facing message.
 pub(super) fn resolve_client_tls(
     settings: &Settings,
     view: &ClusterView<'_>,
     host: &Host,
 ) -> Result<Option<ClientTls>, String> {
-    let Some(ingress) = host.client_tls_ingress.as_ref().map(|ingress| &ingress.object) else {
-        return Ok(None);
-    };
+    let ingress = host.client_tls_ingress.as_ref();
+    ingress.map(|it| parse_client_tls(settings, view, &it.object, Handshake::Own)).transpose()
+}
+
+/// Parses the `auth-tls-…` of a namespace on a host whose handshake has other settings. The error
+/// is a user-facing message.
+pub(super) fn resolve_displaced_client_tls(
+    settings: &Settings,
+    view: &ClusterView<'_>,
+    host: &Host,
+    namespace: &str,
+) -> Result<Option<ClientTls>, String> {
+    let ingress = host.displaced_client_tls.iter().find(|it| it.object.namespace == namespace);
+    ingress.map(|it| parse_client_tls(settings, view, &it.object, Handshake::Foreign)).transpose()
+}
+
+/// Whose settings the handshake has.
+#[derive(PartialEq)]
+enum Handshake {
+    Own,
+    /// It may accept any certificate, so each request must be checked.
+    Foreign,
+}
+
+fn parse_client_tls(
+    settings: &Settings,
+    view: &ClusterView<'_>,
+    ingress: &Object,
+    handshake: Handshake,
+) -> Result<ClientTls, String> {
     let written = ingress.nginx_annotation("auth-tls-secret");
     let name = format!("{}-{}-{}", ingress.namespace, ingress.name, written.unwrap_or("tls"));
     let mut tls = ClientTls {
@@ -172,7 +202,7 @@ pub(super) fn resolve_client_tls(
     } else if !protocols.is_empty() && !protocols.contains(&"TLSv1.3") {
         tls.options.max_version = "VersionTLS12".to_owned();
     }
-    let Some(written) = written else { return Ok(Some(tls)) };
+    let Some(written) = written else { return Ok(tls) };
     let SecretName { namespace, name } =
         SecretName::parse(settings, ingress, "auth-tls-secret", written)?;
     let secret = find_secret(view, &namespace, &name)?;
@@ -188,7 +218,7 @@ pub(super) fn resolve_client_tls(
         "optional" => "VerifyClientCertIfGiven",
         _ => "RequireAndVerifyClientCert",
     };
-    if is_lenient {
+    if is_lenient || handshake == Handshake::Foreign {
         tls.ca_certificates.clone_from(&pem);
         tls.crls.clone_from(&crls);
     }
@@ -214,5 +244,5 @@ pub(super) fn resolve_client_tls(
         client_auth_type: kind.to_owned(),
         crl_files: if is_lenient || verify == "off" { Vec::new() } else { crls },
     };
-    Ok(Some(tls))
+    Ok(tls)
 }

@@ -509,10 +509,10 @@ fn rejected_ingress_yields_its_path_to_a_valid_one() {
 }
 
 #[test]
-fn rejected_ingress_annotations_do_not_affect_others() {
+fn rejected_ingress_without_a_guard_does_not_affect_others() {
     let refused = json!({
         "configuration-snippet": "return 403;",
-        "auth-tls-secret": "shop/gone",
+        "ssl-protocols": "TLSv1.3",
         "use-regex": "true",
     });
     let mut rig = Rig::new(Settings::default());
@@ -540,10 +540,11 @@ fn host_specificity_outranks_path_length() {
     rig.ingress("4", json!({"server-alias": "*.alias.test"}), "z.test", long);
     rig.ingress("5", json!({}), "a.alias.test", ROOT);
     let (http, _) = rig.read();
-    let priority = |name: &str| priority(&http, &format!("shop-{name}"));
-    assert!(priority("1-rule-0-path-0") > priority("2-rule-0-path-0"));
-    assert!(priority("2-rule-0-path-0") > priority("3-rule-0-path-0"));
-    assert!(priority("5-rule-0-path-0") > priority("4-rule-0-path-0-alias-0"));
+    let rank = |name: &str| http.routers[&format!("shop-{name}")].host_rank;
+    assert!(rank("1-rule-0-path-0") > rank("2-rule-0-path-0"));
+    assert!(rank("2-rule-0-path-0") > rank("3-rule-0-path-0"));
+    assert!(rank("3-rule-0-path-0") > 0);
+    assert!(rank("5-rule-0-path-0") > rank("4-rule-0-path-0-alias-0"));
 }
 
 #[test]
@@ -555,11 +556,11 @@ fn aliases_and_www_redirects_outrank_hostless_rules() {
     rig.ingress("2", json!({}), "", long);
     rig.ingress("3", json!({}), "b.alias.test", ROOT);
     let (http, _) = rig.read();
-    let priority = |name: &str| priority(&http, &format!("shop-{name}"));
-    let everywhere = priority("2-rule-0-path-0");
-    assert!(priority("1-rule-0-path-0-from-to-www-redirect") > everywhere);
-    assert!(priority("1-rule-0-path-0-alias-0") > everywhere);
-    assert!(priority("3-rule-0-path-0") > priority("1-rule-0-path-0-alias-0"));
+    let rank = |name: &str| http.routers[&format!("shop-{name}")].host_rank;
+    let everywhere = rank("2-rule-0-path-0");
+    assert!(rank("1-rule-0-path-0-from-to-www-redirect") > everywhere);
+    assert!(rank("1-rule-0-path-0-alias-0") > everywhere);
+    assert!(rank("3-rule-0-path-0") > rank("1-rule-0-path-0-alias-0"));
 }
 
 #[test]

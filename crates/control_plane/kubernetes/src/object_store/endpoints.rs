@@ -24,7 +24,7 @@ pub(crate) struct ResolveOptions {
 pub(crate) enum TrafficKind {
     /// HTTP. Clients with a sticky cookie stay on a terminating pod.
     Http,
-    /// TCP, UDP, and the Gateway API.
+    /// TCP, UDP, and Gateway API rules without sessions.
     Connections,
 }
 
@@ -44,6 +44,7 @@ impl UpstreamAddress {
         Server {
             url: format!("{scheme}://{}", self.address),
             weight: self.is_terminating.then_some(0),
+            is_terminating: self.is_terminating,
             zone: self.zone.clone(),
             ..Server::default()
         }

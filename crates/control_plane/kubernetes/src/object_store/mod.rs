@@ -129,6 +129,8 @@ pub(crate) struct ClusterView<'a> {
     /// Warnings about the objects that were looked up.
     warnings: RefCell<Vec<Diagnostic>>,
     denied_kind: Cell<Option<Kind>>,
+    /// See [`Self::has_met_reassigned_name`].
+    has_met_reassigned_name: Cell<bool>,
     /// Why a Service that was looked up has no servers, unless it has no pods.
     outage: Cell<Option<String>>,
     /// Names those without pods. They may have been scaled to zero, or evicted.
@@ -142,6 +144,7 @@ impl<'a> ClusterView<'a> {
             dependencies: RefCell::default(),
             warnings: RefCell::default(),
             denied_kind: Cell::new(None),
+            has_met_reassigned_name: Cell::new(false),
             outage: Cell::new(None),
             vacancies: RefCell::default(),
         }

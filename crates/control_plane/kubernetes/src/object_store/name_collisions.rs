@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::{ClusterView, Kind, Object, object_id};
-use crate::names::{normalize_name, short_hash};
+use crate::names::{SHORT_HASH_LENGTH, normalize_name, short_hash};
 
 /// An index of objects by their normalized `namespace-name`.
 #[derive(Default)]
@@ -49,50 +49,92 @@ impl ClusterView<'_> {
         owner: (Kind, &str, &str),
         generates: impl Fn(&Object, &str) -> bool,
     ) -> String {
-        match self.is_name_taken(&candidate, owner, owner.0, generates) {
-            true => append_hash(&candidate, owner),
-            false => candidate,
-        }
+        let own = self.get(owner.0, owner.1, owner.2).map(AsRef::as_ref);
+        let is_taken = self.is_name_taken(&candidate, (owner, own), owner.0, generates);
+        self.settle_name(candidate, (owner, own), is_taken)
     }
 
     /// Returns the collision-free service name for a Service port or a TraefikService.
     pub(crate) fn service_name(&self, candidate: String, owner: (Kind, &str, &str)) -> String {
-        let has_port = |object: &Object, rest: &str| {
-            let service = object.as_service().filter(|_| !rest.is_empty());
-            service.is_some_and(|service| {
-                let mut ports = service.ports.iter();
-                // If the Service has no ports, the reference supplies the port number.
-                service.ports.is_empty() && rest.parse::<u16>().is_ok()
-                    || ports
-                        .any(|it| it.port.to_string() == rest || normalize_name(&it.name) == rest)
-            })
+        // A Service has no claim to the name of a port that it lacks.
+        let is_generated = |own: &&Object| {
+            let prefix = normalized_id(own).unwrap_or_default();
+            let port = candidate.strip_prefix(&prefix).unwrap_or_default().trim_start_matches('-');
+            own.kind != Kind::Service || has_port(own, port)
         };
-        let is_taken = self.is_name_taken(&candidate, owner, Kind::Service, has_port)
-            || self
-                .is_name_taken(&candidate, owner, Kind::TraefikService, |_, rest| rest.is_empty());
-        if is_taken { append_hash(&candidate, owner) } else { candidate }
+        let own = self.get(owner.0, owner.1, owner.2).map(AsRef::as_ref).filter(is_generated);
+        let is_whole = |_: &Object, rest: &str| rest.is_empty();
+        let is_taken = self.is_name_taken(&candidate, (owner, own), Kind::Service, has_port)
+            || self.is_name_taken(&candidate, (owner, own), Kind::TraefikService, is_whole);
+        self.settle_name(candidate, (owner, own), is_taken)
+    }
+
+    /// Returns `true` if a name was requested for a missing object, and another object has that
+    /// name. An earlier version of the referrer would now reach the other object.
+    pub(crate) fn has_met_reassigned_name(&self) -> bool {
+        self.has_met_reassigned_name.get()
+    }
+
+    fn settle_name(&self, candidate: String, (owner, own): Claim<'_>, is_taken: bool) -> String {
+        if !is_taken && !self.is_derived_elsewhere(&candidate, owner) {
+            return candidate;
+        }
+        if own.is_none() {
+            self.has_met_reassigned_name.set(true);
+        }
+        append_hash(&candidate, owner)
     }
 
     /// Returns `true` if another, older object generates the name.
     fn is_name_taken(
         &self,
         candidate: &str,
-        (kind, namespace, name): (Kind, &str, &str),
+        ((kind, namespace, name), own): Claim<'_>,
         by: Kind,
         generates: impl Fn(&Object, &str) -> bool,
     ) -> bool {
-        let own = self.get(kind, namespace, name);
         let id = object_id(namespace, name);
         let is_other = |other: &Object| other.kind != kind || other.id != id;
         let is_older = |other: &Object| {
             own.is_none_or(|own| (&other.created_at, &other.id) < (&own.created_at, &own.id))
         };
-        let ends = candidate.match_indices('-').map(|(at, _)| at).chain([candidate.len()]);
-        ends.into_iter().any(|end| {
-            let (word, rest) = candidate.split_at(end);
-            let rest = rest.trim_start_matches('-');
+        split_at_words(candidate).any(|(word, rest)| {
             self.find_by_normalized_id(by, word)
                 .any(|other| is_other(other) && is_older(other) && generates(other, rest))
+        })
+    }
+
+    /// Returns `true` if the name imitates one that is derived from another namespace's object, such
+    /// as that of a route's service. Derived names never yield, whatever their age.
+    fn is_derived_elsewhere(
+        &self,
+        candidate: &str,
+        (kind, namespace, name): (Kind, &str, &str),
+    ) -> bool {
+        let is_own_hash = |word: &str| word == short_hash(&object_id(namespace, name));
+        let is_hash = |word: &str| {
+            word.len() == SHORT_HASH_LENGTH
+                && word.bytes().all(|byte| byte.is_ascii_hexdigit())
+                && !is_own_hash(word)
+        };
+        let kinds_deriving = |rest: &str| -> &[Kind] {
+            let is_index = rest.split('-').next().is_some_and(|it| it.parse::<u8>().is_ok());
+            match kind {
+                _ if rest.split('-').any(is_hash) => match kind {
+                    Kind::TraefikService | Kind::Service => &SERVICE_SOURCES,
+                    _ => std::slice::from_ref(&kind),
+                },
+                Kind::TraefikService | Kind::Service if rest == "errorpage-service" => {
+                    &[Kind::Middleware]
+                }
+                Kind::TraefikService if is_index => &[Kind::IngressRouteUdp],
+                _ => &[],
+            }
+        };
+        split_at_words(candidate).any(|(word, rest)| {
+            let others =
+                kinds_deriving(rest).iter().flat_map(|by| self.find_by_normalized_id(*by, word));
+            others.into_iter().any(|other| other.namespace != namespace)
         })
     }
 
@@ -107,6 +149,36 @@ impl ClusterView<'_> {
         let ids = ids.into_iter().flatten();
         ids.filter_map(move |id| self.cluster.get_untracked(kind, id)).map(AsRef::as_ref)
     }
+}
+
+/// The kind, namespace and name of an object that wants a name, and the object if it generates it.
+type Claim<'a> = ((Kind, &'a str, &'a str), Option<&'a Object>);
+
+/// The kinds from which the names of services are derived.
+const SERVICE_SOURCES: [Kind; 6] = [
+    Kind::IngressRoute,
+    Kind::IngressRouteTcp,
+    Kind::IngressRouteUdp,
+    Kind::Middleware,
+    Kind::Service,
+    Kind::TraefikService,
+];
+
+/// Yields each way to read a name as a normalized `namespace-name` and a rest.
+fn split_at_words(name: &str) -> impl Iterator<Item = (&str, &str)> {
+    let ends = name.match_indices('-').map(|(at, _)| at).chain([name.len()]);
+    ends.map(|end| (&name[..end], name[end..].trim_start_matches('-')))
+}
+
+/// Returns `true` if the object is a Service, and a reference can give it this normalized port.
+fn has_port(object: &Object, port: &str) -> bool {
+    let service = object.as_service().filter(|_| !port.is_empty());
+    service.is_some_and(|service| {
+        let takes_any_number = service.ports.is_empty() || service.is_external_name();
+        let mut ports = service.ports.iter();
+        takes_any_number && port.parse::<u16>().is_ok()
+            || ports.any(|it| it.port.to_string() == port || normalize_name(&it.name) == port)
+    })
 }
 
 fn append_hash(candidate: &str, (_, namespace, name): (Kind, &str, &str)) -> String {

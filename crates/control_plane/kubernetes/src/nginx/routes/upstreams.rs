@@ -86,7 +86,7 @@ impl HostRouterBuilder<'_> {
     /// Returns the servers of the path's canary, if it has one with ready pods.
     fn canary_servers(&mut self, context: &PathContext<'_>) -> Option<Vec<UpstreamAddress>> {
         let canary = context.location.canary.as_ref()?;
-        let found = backends::resolve(
+        let found = backends::resolve_own(
             self.translator.settings,
             self.view,
             context.ingress,
