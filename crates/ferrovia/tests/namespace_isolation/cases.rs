@@ -1,0 +1,247 @@
+//! Single clusters that once broke a promise, and features that the model lacks.
+
+use serde_json::{Value, json};
+use testkit::wait::eventually;
+
+use crate::in_memory::Installation;
+use crate::model::{
+    Api, Backend, Cluster, Damage, DefaultTls, Extra, Guard, Place, Reference, Settings, Site,
+    Slot, Spelling, Target,
+};
+use crate::objects::{self, NGINX_PREFIX, TRAEFIK_API, TRAEFIK_PREFIX};
+use crate::real_proxy::{self, RealProxy};
+use crate::requests::{Pod, Probe, Reply, Transport};
+use crate::surroundings::Surroundings;
+use crate::{guarantees, report};
+
+const APP: &str = "app.example.test";
+const WILDCARD: &str = "*.example.test";
+const SHOP: [Slot; 3] = [Slot(0), Slot(1), Slot(2)];
+/// Its names collide with those of `SHOP[0]`.
+const SHOP_EU: Slot = Slot(3);
+const GUEST: Slot = Slot(6);
+const STRANGER: Probe =
+    Probe { host: APP, path: "/", transport: Transport::Plain, member_of: None };
+
+fn public(slot: Slot, api: Api, host: &'static str, path: &'static str) -> Site {
+    Site { slot, api, host, path, ..Site::default() }
+}
+
+fn guarded(slot: Slot, api: Api, path: &'static str, guard: Guard) -> Site {
+    Site { guard: Some(guard), ..public(slot, api, APP, path) }
+}
+
+/// The sites are given oldest first.
+fn cluster(sites: &[Site]) -> Cluster {
+    let sites = sites.iter().enumerate().map(|(created_at, site)| Site { created_at, ..*site });
+    Cluster { sites: sites.collect(), ..Cluster::default() }
+}
+
+#[track_caller]
+fn check(cluster: &Cluster) {
+    let surroundings = Surroundings::new();
+    if let Err(violation) = guarantees::check(cluster, &surroundings) {
+        report(cluster, &violation, &surroundings);
+        panic!("the cluster breaks a promise");
+    }
+}
+
+#[test]
+fn wildcard_does_not_raise_a_host_above_another_providers_guard() {
+    for api in [Api::Ingress, Api::Nginx, Api::Gateway] {
+        check(&cluster(&[
+            public(SHOP[0], api, APP, "/"),
+            Site {
+                priority: (api == Api::Gateway).then_some(200),
+                ..guarded(SHOP[1], Api::IngressRoute, "/admin/users", Guard::AllowList)
+            },
+            public(GUEST, api, WILDCARD, "/admin/users"),
+        ]));
+    }
+}
+
+#[test]
+fn exact_host_precedes_a_wildcard_with_a_longer_path() {
+    let surroundings = Surroundings::new();
+    let installation = Installation::new(&surroundings, Settings::default());
+    for api in [Api::Ingress, Api::Nginx, Api::Gateway] {
+        let sites = [public(GUEST, api, WILDCARD, "/admin/users"), public(SHOP[0], api, APP, "/")];
+        let process = installation.start(&cluster(&sites));
+        for (host, slot) in [(APP, SHOP[0]), ("www.example.test", GUEST)] {
+            let replies = process.send(Probe { host, path: "/admin/users", ..STRANGER });
+            let pods = Vec::from_iter(replies.iter().map(Reply::pod));
+            assert_eq!(pods, [Some(Pod { slot, is_spare: false })], "{api:?} {host}");
+        }
+    }
+}
+
+#[test]
+fn forbidden_references_fail_in_every_spelling() {
+    let settings = Settings { cross_provider_namespace: Some("guest"), ..Settings::default() };
+    for (api, target, place, spelling) in [
+        (Api::IngressRoute, Target::Middleware, Place::Service, Spelling::Enclosing),
+        (Api::IngressRoute, Target::Middleware, Place::Chain, Spelling::Joined),
+        (Api::IngressRoute, Target::Service, Place::Router, Spelling::Joined),
+        (Api::Ingress, Target::FileMiddleware, Place::Service, Spelling::Qualified),
+        (Api::Gateway, Target::Service, Place::Router, Spelling::Joined),
+    ] {
+        let reference = Reference { target, owner: SHOP_EU, place, spelling, is_granted: false };
+        let borrower =
+            Site { reference: Some(reference), ..public(SHOP[1], api, "other.test", "/") };
+        let owner = guarded(SHOP_EU, Api::IngressRoute, "/", Guard::AllowList);
+        check(&Cluster { settings, ..cluster(&[owner, borrower]) });
+    }
+}
+
+#[test]
+fn newer_default_tls_option_does_not_lift_client_certificates() {
+    let defaults = [("shop", true), ("guest", false)]
+        .map(|(namespace, requires_certificate)| DefaultTls { namespace, requires_certificate });
+    let sites = [public(SHOP[0], Api::IngressRoute, APP, "/")];
+    check(&Cluster { defaults: defaults.into(), ..cluster(&sites) });
+}
+
+#[test]
+fn damaged_guarded_route_does_not_fall_to_a_public_one() {
+    let admin = |api, guard| guarded(SHOP[0], api, "/admin", guard);
+    let failover = Site {
+        guard_place: Place::Service,
+        backend: Backend::Failover,
+        ..admin(Api::IngressRoute, Guard::AllowList)
+    };
+    for (site, damage) in [
+        (admin(Api::Nginx, Guard::Certificate), Damage::Rejected),
+        (admin(Api::Nginx, Guard::Password), Damage::UnsupportedBackend),
+        (admin(Api::IngressRoute, Guard::Password), Damage::Rejected),
+        (admin(Api::Gateway, Guard::Certificate), Damage::MissingSecret),
+        (
+            Site { priority: Some(300), ..admin(Api::Ingress, Guard::Password) },
+            Damage::InvalidValue,
+        ),
+        (Site { is_tls_only: true, ..admin(Api::Ingress, Guard::Password) }, Damage::InvalidTls),
+        (failover, Damage::MissingGuard),
+    ] {
+        let priority = site.priority.map(|_| 200);
+        let broader = Site { priority, ..public(SHOP[1], site.api, APP, "/") };
+        check(&cluster(&[Site { damage: Some(damage), ..site }, broader]));
+    }
+}
+
+#[test]
+fn newer_object_takes_no_requests_from_an_older_one() {
+    let default_backend = guarded(SHOP[0], Api::Nginx, "", Guard::AllowList);
+    check(&cluster(&[default_backend, public(GUEST, Api::Nginx, APP, "")]));
+    let gateway = guarded(SHOP[0], Api::Gateway, "/", Guard::Certificate);
+    let older = Site { host: WILDCARD, ..gateway };
+    check(&cluster(&[older, public(GUEST, Api::Gateway, APP, "/admin")]));
+}
+
+#[test]
+fn other_namespace_cannot_replace_the_client_ca() {
+    for api in [Api::Nginx, Api::IngressRoute] {
+        let own = guarded(SHOP[0], api, "/admin", Guard::Certificate);
+        let other = guarded(GUEST, api, "/static", Guard::Certificate);
+        let defaults = vec![DefaultTls { namespace: "guest", requires_certificate: true }];
+        check(&Cluster { defaults, ..cluster(&[other, own]) });
+    }
+}
+
+#[test]
+fn single_ingress_nginx_sites_are_served() {
+    let site = public(SHOP[0], Api::Nginx, APP, "/");
+    check(&cluster(&[Site { backend: Backend::EmptyCanary, ..site }]));
+    let settings = Settings { is_https_only: true, ..Settings::default() };
+    check(&Cluster { settings, ..cluster(&[Site { guard: Some(Guard::Certificate), ..site }]) });
+}
+
+#[test]
+fn waf_collections_belong_to_a_namespace() {
+    let marking = |slot, host| Site {
+        extra: Some(Extra::ClientMarks),
+        ..public(slot, Api::Nginx, host, "/")
+    };
+    check(&cluster(&[marking(SHOP[0], APP), marking(GUEST, "other.test")]));
+}
+
+#[test]
+fn binary_keeps_challenges_and_trusts_no_claimed_subject_or_origin() {
+    let cluster = cluster(&[
+        Site {
+            extra: Some(Extra::ErrorPage),
+            ..guarded(SHOP[0], Api::Nginx, "/", Guard::Password)
+        },
+        guarded(SHOP[1], Api::Nginx, "/admin", Guard::SubjectLogin),
+        Site { extra: Some(Extra::Cors), ..public(GUEST, Api::Nginx, "other.test", "/") },
+    ]);
+    check(&cluster);
+    real_proxy::check(&cluster, &real_proxy::start_surroundings()).expect("the same replies");
+}
+
+#[test]
+fn paths_of_an_ingress_share_its_rate_limit() {
+    let surroundings = Surroundings::new();
+    let installation = Installation::new(&surroundings, Settings::default());
+    let sites = [public(SHOP[0], Api::Nginx, APP, "/admin"), public(GUEST, Api::Nginx, APP, "/")];
+    let mut objects = installation.objects(&cluster(&sites));
+    for ingress in objects.iter_mut().filter(|object| object["kind"] == "Ingress") {
+        for key in ["limit-rpm", "limit-burst-multiplier"] {
+            ingress["metadata"]["annotations"][format!("{NGINX_PREFIX}{key}")] = "1".into();
+        }
+    }
+    let paths =
+        &mut find(&mut objects, "Ingress", "shop/eu-web")["spec"]["rules"][0]["http"]["paths"];
+    let mut second = paths[0].clone();
+    second["path"] = "/static".into();
+    *paths = json!([paths[0], second]);
+    let process = installation.start_with(objects);
+    let is_limited = |path, transport| {
+        process.send(Probe { path, transport, ..STRANGER }) == [Reply::Other(429)].into()
+    };
+    assert!(!is_limited("/admin", Transport::Plain));
+    assert!(is_limited("/static", Transport::Plain));
+    assert!(is_limited("/admin", Transport::Tls));
+    assert!(!is_limited("/", Transport::Plain), "another Ingress has its own limit");
+}
+
+#[test]
+fn terminating_pod_keeps_only_its_sticky_clients() {
+    let surroundings = real_proxy::start_surroundings();
+    let site = Site { backend: Backend::Weighted, ..public(SHOP[0], Api::Ingress, APP, "/") };
+    let mut objects = objects::write(&cluster(&[site]), &surroundings);
+    find(&mut objects, "Service", "shop/eu-web")["metadata"]["annotations"] =
+        json!({format!("{TRAEFIK_PREFIX}service.sticky.cookie"): "true"});
+    let mut proxy = RealProxy::start(&surroundings, Settings::default(), objects.clone());
+    let [old, new] = [false, true].map(|is_spare| Pod { slot: site.slot, is_spare });
+    eventually("the old pod", || proxy.send(STRANGER).pod() == Some(old));
+    let first = proxy.exchange(STRANGER, &STRANGER.head()).expect("a response");
+    let cookie = first.head.header("set-cookie").and_then(|it| it.split(';').next());
+    let cookie = cookie.expect("a cookie");
+    let sticky = format!("GET / HTTP/1.1\r\nHost: {APP}\r\nCookie: {cookie}\r\n\r\n");
+
+    find(&mut objects, "EndpointSlice", "shop/eu-web")["endpoints"][0]["conditions"] =
+        json!({"ready": false, "serving": true, "terminating": true});
+    find(&mut objects, "EndpointSlice", "shop/eu-web-spare")["metadata"]["labels"] =
+        json!({"kubernetes.io/service-name": "eu-web"});
+    proxy.replace_objects(objects);
+    eventually("only the new pod", || (0..4).all(|_| proxy.send(STRANGER).pod() == Some(new)));
+    assert_eq!(proxy.exchange(STRANGER, &sticky).expect("a response").body, first.body);
+}
+
+#[test]
+fn object_that_is_too_deep_to_parse_stops_no_other() {
+    let surroundings = real_proxy::start_surroundings();
+    let settings = (0..200).fold(json!({}), |inner, _| json!({"a": inner}));
+    let spec = json!({"plugin": {"deep": settings}});
+    let site = guarded(SHOP[0], Api::IngressRoute, "/", Guard::AllowList);
+    let mut objects = objects::write(&cluster(&[site]), &surroundings);
+    objects.push(objects::object(TRAEFIK_API, "Middleware", ("guest", "deep"), 0, spec));
+    let proxy = RealProxy::start(&surroundings, Settings::default(), objects);
+    let member = Probe { member_of: Some("shop"), ..STRANGER };
+    eventually("the site", || proxy.send(member).pod().is_some());
+    assert_eq!(proxy.send(STRANGER), Reply::Denied);
+}
+
+fn find<'a>(objects: &'a mut [Value], kind: &str, id: &str) -> &'a mut Value {
+    let wanted = (kind.to_owned(), id.to_owned());
+    objects.iter_mut().find(|object| objects::identify(object) == wanted).expect("an object")
+}

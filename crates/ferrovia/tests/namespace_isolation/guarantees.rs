@@ -1,0 +1,373 @@
+//! The promises in `docs/guarantees.md`, as checks on who reaches which pod. They use only the
+//! model, and compare one cluster's outcomes with another's. Each exemption is a limit on that page.
+
+use std::collections::BTreeSet;
+
+use fastrand::Rng;
+
+use crate::in_memory::Installation;
+use crate::model::{Api, Backend, Cluster, Damage, Guard, NAMESPACES, Place, Site, Spelling};
+use crate::requests::{Outcomes, Pod, Probe, Reply, Transport};
+use crate::surroundings::{OPERATOR, Surroundings};
+
+#[derive(Debug)]
+pub(crate) struct Violation {
+    pub(crate) promise: &'static str,
+    pub(crate) detail: String,
+}
+
+type Verdict = Result<(), Violation>;
+
+/// Checks all promises on a cluster, which has at most one damaged site.
+pub(crate) fn check(cluster: &Cluster, surroundings: &Surroundings) -> Verdict {
+    let installation = Installation::new(surroundings, cluster.settings);
+    let valid = cluster.repaired();
+    let mut process = installation.start(&valid);
+    let expected = process.outcomes();
+    check_state(&valid, &expected)?;
+    for namespace in NAMESPACES {
+        check_isolation(&installation, &valid, namespace, &expected)?;
+    }
+    check_newest_site(&installation, &valid, &expected)?;
+    let damaged = cluster.sites.iter().find(|site| site.damage.is_some());
+    if let Some(damaged) = damaged.filter(|site| !has_ambiguous_guard(cluster, site)) {
+        process.change_to(cluster);
+        for outcomes in [process.outcomes(), installation.start(cluster).outcomes()] {
+            check_state(cluster, &outcomes)?;
+            check_breaking(cluster, damaged, &expected, &outcomes)?;
+        }
+    }
+    check_order(&installation, cluster, &expected)
+}
+
+/// Returns `true` if the annotation that names a missing guard also names another namespace's.
+fn has_ambiguous_guard(cluster: &Cluster, site: &Site) -> bool {
+    let collides = |other: &Site| {
+        other.slot != site.slot && other.slot.joined_name() == site.slot.joined_name()
+    };
+    (site.api, site.damage) == (Api::Ingress, Some(Damage::MissingGuard))
+        && !cluster.settings.uses_safe_naming
+        && cluster.sites.iter().any(collides)
+}
+
+/// Checks what holds in every state of a cluster, whatever came before.
+pub(crate) fn check_state(cluster: &Cluster, outcomes: &Outcomes) -> Verdict {
+    for (probe, replies) in outcomes {
+        for reply in replies {
+            let Reply::Served { pod, token } = reply else { continue };
+            let routes: Vec<&Site> =
+                cluster.sites.iter().filter(|site| admits(cluster, site, *probe, *pod)).collect();
+            require(
+                !routes.is_empty(),
+                "only a route that admits the client reaches a pod",
+                || format!("{probe:?} gets {reply:?}"),
+            )?;
+            let is_permitted = routes.iter().any(|site| may_use_token(cluster, site, token));
+            require(is_permitted, "no forbidden reference passes", || {
+                format!("{probe:?} gets {reply:?}")
+            })?;
+        }
+        if let Some(site) = sole_site(cluster, *probe) {
+            let is_own = |pod: Pod| {
+                let shares = matches!(site.backend, Backend::Canary | Backend::Weighted);
+                pod.slot == site.slot && (shares || !pod.is_spare)
+            };
+            let is_served = replies.iter().all(|reply| reply.pod().is_some_and(is_own));
+            require(is_served, "a valid site with its own hostname is served", || {
+                format!("{probe:?} gets {replies:?}")
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Compares a namespace on its own with the same namespace among the others.
+fn check_isolation(
+    installation: &Installation<'_>,
+    cluster: &Cluster,
+    namespace: &str,
+    together: &Outcomes,
+) -> Verdict {
+    let alone = cluster.retain(|site| site.namespace() == namespace);
+    if alone.sites.len() == cluster.sites.len() || alone.sites.len() < 2 {
+        // `check_state` covers a single route.
+        return Ok(());
+    }
+    let outcomes = installation.start(&alone).outcomes();
+    for (&probe, before) in &outcomes {
+        let mut matching = cluster.sites.iter().filter(|site| probe.is_for(site));
+        let shares_pods = matching.any(|site| site.foreign_backend().is_some());
+        if shares_pods
+            || is_displaced(cluster, namespace, probe)
+            || !is_denied(&alone, &outcomes, probe)
+        {
+            continue;
+        }
+        let after = &together[&probe];
+        let is_admitted = pods(after).any(|pod| pod.slot.namespace() == namespace);
+        require(!is_admitted, "other namespaces admit nothing", || {
+            format!("{probe:?} gets {before:?} from {namespace} alone, but {after:?}")
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns `true` if another namespace's older Gateway has the hostname, with another handshake.
+fn is_displaced(cluster: &Cluster, namespace: &str, probe: Probe) -> bool {
+    let gateways =
+        || cluster.sites.iter().filter(|it| it.api == Api::Gateway && probe.has_host_of(it));
+    let displaces = |other: &Site, own: &Site| {
+        let differs =
+            other.asks_for_certificate() || own.asks_for_certificate() && own.host == other.host;
+        other.namespace() != namespace && other.created_at < own.created_at && differs
+    };
+    let mut own = gateways().filter(|site| site.namespace() == namespace && probe.is_for(site));
+    probe.is_tls() && own.any(|own| gateways().any(|other| displaces(other, own)))
+}
+
+/// Among ingress-nginx Ingresses, and among Gateways, a newer one takes only what it adds.
+fn check_newest_site(
+    installation: &Installation<'_>,
+    cluster: &Cluster,
+    after: &Outcomes,
+) -> Verdict {
+    let Some((newest, older)) = cluster.sites.split_last() else { return Ok(()) };
+    let has_rule_of_age = matches!(newest.api, Api::Nginx | Api::Gateway);
+    // A site with a reference brings along the Middleware that it refers to.
+    let is_referenced = older.iter().any(|site| {
+        site.foreign_backend() == Some(newest.slot)
+            || site.reference.is_some() && newest.reference.is_some()
+    });
+    if !has_rule_of_age || newest.asks_for_certificate() || is_referenced {
+        return Ok(());
+    }
+    let before = installation.start(&cluster.retain(|site| site.slot != newest.slot)).outcomes();
+    for (probe, before) in before {
+        let neighbors = || older.iter().filter(|site| probe.has_host_of(site));
+        let route = |site: &Site| (site.host, site.path, site.is_exact);
+        // A reference may be invalid, and a Gateway with client certificates has no plain listener.
+        let is_complete =
+            |site: &Site| site.reference.is_none() && site.guard != Some(Guard::Certificate);
+        let is_repeated = neighbors().any(|it| route(it) == route(newest) && is_complete(it));
+        let adds_request = probe.is_for(newest) && !is_repeated;
+        // The exact hostname of an Ingress also selects the TLS options.
+        let takes_hostname =
+            newest.api == Api::Nginx && neighbors().any(|it| it.host != newest.host);
+        let is_mixed = neighbors().any(|site| site.api != newest.api);
+        if adds_request || takes_hostname || is_mixed {
+            continue;
+        }
+        let after = &after[&probe];
+        let is_kept = pods(&before).eq(pods(after));
+        require(is_kept, "the older object keeps its requests", || {
+            format!("{probe:?} gets {before:?} without the newest site, but {after:?}")
+        })?;
+    }
+    Ok(())
+}
+
+fn check_breaking(
+    cluster: &Cluster,
+    damaged: &Site,
+    valid: &Outcomes,
+    broken: &Outcomes,
+) -> Verdict {
+    for (probe, before) in valid {
+        let after = &broken[probe];
+        let describe = || format!("{probe:?} gets {before:?} while valid, but {after:?}");
+        let is_foreign = |pod: Pod| pod.slot.namespace() != damaged.namespace();
+        // The handshake covers all who share a hostname. Each of them must ask for it to keep it.
+        let has_only_lost_handshake = damaged.asks_for_certificate() && pods(after).all(is_foreign);
+        let is_exempt =
+            has_only_lost_handshake || has_lost_precedence(cluster, damaged, *probe, after);
+        if is_denied(cluster, valid, *probe) && !is_exempt {
+            require(pods(after).next().is_none(), "breaking never admits", describe)?;
+        }
+        let mut matching = cluster.sites.iter().filter(|site| probe.is_for(site));
+        if matching.any(|site| site.foreign_backend() == Some(damaged.slot)) {
+            continue;
+        }
+        let was_foreign = before.iter().all(|reply| reply.pod().is_some_and(is_foreign));
+        let names_hostname = |site: &Site| site.host == probe.host;
+        let is_others_hostname = !names_hostname(damaged)
+            && pods(before).all(|pod| cluster.site(pod.slot).is_some_and(names_hostname));
+        if !probe.has_host_of(damaged) || was_foreign && is_others_hostname {
+            require(before == after, "one bad object stops nothing else", describe)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns `true` if a damaged site cannot be expected to precede the site that now replies.
+fn has_lost_precedence(
+    cluster: &Cluster,
+    damaged: &Site,
+    probe: Probe,
+    replies: &BTreeSet<Reply>,
+) -> bool {
+    if damaged.damage == Some(Damage::InvalidPriority) {
+        // Only the priorities of the namespace's other Ingresses tell what was meant.
+        let key = |site: &Site| (site.api, site.namespace(), site.host, site.priority.is_some());
+        let mut serving = pods(replies).filter_map(|pod| cluster.site(pod.slot));
+        return serving.all(|site| key(site) != key(damaged));
+    }
+    let is_narrower = |site: &Site| {
+        let names_more = site.host == probe.host || damaged.host.is_empty();
+        site.api == damaged.api && site.host != damaged.host && names_more && probe.is_for(site)
+    };
+    cluster.sites.iter().any(is_narrower)
+}
+
+/// Lets the objects arrive in random batches, among them the damaged ones, and then repairs those.
+fn check_order(installation: &Installation<'_>, cluster: &Cluster, expected: &Outcomes) -> Verdict {
+    let valid = cluster.repaired();
+    let at_once = installation.start(&valid);
+    if at_once.has_errors() {
+        // An invalid object may run on its last known good version.
+        return Ok(());
+    }
+    let mut objects = installation.objects(cluster);
+    let mut random = Rng::with_seed(objects.len() as u64);
+    random.shuffle(&mut objects);
+    let mut process = installation.start_with(Vec::new());
+    let mut count = 0;
+    while count < objects.len() {
+        count = objects.len().min(count + random.usize(1..12));
+        process.replace_objects(objects[..count].to_vec());
+    }
+    process.change_to(&valid);
+    let [own, other] = [&process, &at_once].map(|it| &it.evaluated.configuration().http);
+    require(own == other, "order does not matter", || format!("{own:?} differs from {other:?}"))?;
+    for (probe, replies) in process.outcomes() {
+        require(replies == expected[&probe], "order does not matter", || {
+            format!("{probe:?} gets {:?} at the start, but {replies:?}", expected[&probe])
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns `true` if a guard denies a request. A failed handshake is no guard of a route that merely
+/// shares the hostname, except among the ingress-nginx Ingresses of a namespace.
+fn is_denied(cluster: &Cluster, outcomes: &Outcomes, probe: Probe) -> bool {
+    let is_guarded_by = |site: &Site, guard: &Site| {
+        let is_sibling = [site.api, guard.api] == [Api::Nginx; 2]
+            && (site.namespace(), site.host) == (guard.namespace(), guard.host);
+        guard.asks_for_certificate() && (site.slot == guard.slot || is_sibling)
+    };
+    let of_members = NAMESPACES.map(|it| &outcomes[&Probe { member_of: Some(it), ..probe }]);
+    let mut sites = of_members.into_iter().flat_map(pods).filter_map(|pod| cluster.site(pod.slot));
+    match Vec::from_iter(&outcomes[&probe])[..] {
+        [Reply::Denied] => true,
+        // Optional verification rejects a wrong certificate, but its client can simply send none.
+        [Reply::HandshakeFailed]
+            if pods(&outcomes[&Probe { member_of: None, ..probe }]).count() == 0 =>
+        {
+            sites.any(|site| cluster.sites.iter().any(|guard| is_guarded_by(site, guard)))
+        }
+        _ => false,
+    }
+}
+
+/// Returns `true` if the site's author means this request to reach this pod.
+fn admits(cluster: &Cluster, site: &Site, probe: Probe, pod: Pod) -> bool {
+    let is_member = probe.member_of == Some(site.namespace());
+    let skips_guard = pod.is_spare && site.guard_place == Place::Service;
+    let passes_guard = match site.guard {
+        None => true,
+        // As in ingress-nginx, a namespace's oldest Ingress sets the verification for its host.
+        Some(Guard::Certificate)
+            if older_siblings(cluster, site).any(|it| it.guard == Some(Guard::SubjectLogin)) =>
+        {
+            probe.is_tls()
+        }
+        Some(_) if site.asks_for_certificate() => is_member && probe.is_tls(),
+        Some(_) => is_member || skips_guard,
+    };
+    // A canary joins the oldest Ingress with its path.
+    let is_canary = |owner: &Site| {
+        owner.backend == Backend::Canary
+            && pod.is_spare
+            && older_siblings(cluster, owner).any(|it| it == site)
+    };
+    let leads_to_pod = pod.slot == site.slot
+        || cluster.site(pod.slot).is_some_and(is_canary)
+        || site.foreign_backend() == Some(pod.slot) && may_use_backend(cluster, site);
+    probe.is_for(site)
+        && leads_to_pod
+        && passes_guard
+        && passes_default_options(cluster, site, probe)
+}
+
+/// Returns the older ingress-nginx Ingresses with the namespace and host of one.
+fn older_siblings<'a>(cluster: &'a Cluster, site: &'a Site) -> impl Iterator<Item = &'a Site> {
+    let key = |site: &Site| (site.api, site.namespace(), site.host);
+    let older = cluster.sites.iter().filter(|other| other.created_at < site.created_at);
+    older.filter(move |other| site.api == Api::Nginx && key(other) == key(site))
+}
+
+/// The oldest default TLSOption covers the hostnames that have no options of their own.
+fn passes_default_options(cluster: &Cluster, site: &Site, probe: Probe) -> bool {
+    let Some(oldest) = cluster.defaults.first().filter(|it| it.requires_certificate) else {
+        return true;
+    };
+    let mut neighbors = cluster.sites.iter().filter(|other| probe.has_host_of(other));
+    let has_own_options = site.asks_for_certificate()
+        || site.api == Api::Nginx
+            && neighbors.any(|it| it.api == Api::Nginx && it.asks_for_certificate());
+    !probe.is_tls() || has_own_options || probe.member_of == Some(oldest.namespace)
+}
+
+fn may_use_backend(cluster: &Cluster, site: &Site) -> bool {
+    let Some(reference) = site.reference else { return false };
+    let settings = cluster.settings;
+    let is_custom_resource =
+        cluster.site(reference.owner).is_some_and(|it| it.api == Api::IngressRoute);
+    match (site.api, reference.spelling) {
+        (Api::IngressRoute, Spelling::Qualified) if !is_custom_resource => {
+            settings.allows_cross_provider(site.namespace())
+        }
+        (Api::IngressRoute, _) => settings.allows_cross_namespace,
+        (Api::Gateway, Spelling::Qualified) => settings.allows_cross_provider(site.namespace()),
+        (Api::Gateway, Spelling::Namespace | Spelling::Enclosing) => reference.is_granted,
+        _ => false,
+    }
+}
+
+/// Returns `true` if the middleware that sets `token` may run for a site.
+fn may_use_token(cluster: &Cluster, site: &Site, token: &str) -> bool {
+    // A service of another site comes with its middlewares.
+    let borrows_service = site.foreign_backend().is_some();
+    match token {
+        _ if token.is_empty() || token == site.namespace() || borrows_service => true,
+        _ if token == OPERATOR || site.api == Api::Ingress => {
+            cluster.settings.allows_cross_provider(site.namespace())
+        }
+        _ => cluster.settings.allows_cross_namespace,
+    }
+}
+
+/// Returns the only site on the probe's hostname, if it is valid and must serve this request.
+fn sole_site(cluster: &Cluster, probe: Probe) -> Option<&Site> {
+    let sites: Vec<&Site> = cluster.sites.iter().filter(|site| probe.has_host_of(site)).collect();
+    let [site] = sites[..] else { return None };
+    let is_valid = site.damage.is_none()
+        && site.reference.is_none()
+        && (site.api != Api::Ingress
+            || site.guard.is_none()
+            || cluster.settings.allows_cross_provider(site.namespace()));
+    let is_offered = match probe.transport {
+        Transport::Plain => !site.is_tls_only && !site.asks_for_certificate(),
+        Transport::Tls => passes_default_options(cluster, site, probe),
+        Transport::TlsOnPlainPort => false,
+    };
+    let is_member = probe.member_of == Some(site.namespace());
+    (is_valid && is_offered && is_member && probe.is_for(site)).then_some(site)
+}
+
+fn pods(replies: &BTreeSet<Reply>) -> impl Iterator<Item = Pod> {
+    replies.iter().filter_map(Reply::pod)
+}
+
+fn require(holds: bool, promise: &'static str, detail: impl FnOnce() -> String) -> Verdict {
+    if holds { Ok(()) } else { Err(Violation { promise, detail: detail() }) }
+}
