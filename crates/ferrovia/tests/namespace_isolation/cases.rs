@@ -128,6 +128,13 @@ fn damaged_guarded_route_does_not_fall_to_a_public_one() {
 }
 
 #[test]
+fn missing_secret_does_not_close_the_hostname_of_an_older_namespace() {
+    let newcomer = guarded(GUEST, Api::Nginx, "/admin", Guard::Certificate);
+    let newcomer = Site { damage: Some(Damage::MissingSecret), ..newcomer };
+    check(&cluster(&[public(SHOP[0], Api::Nginx, APP, "/"), newcomer]));
+}
+
+#[test]
 fn newer_object_takes_no_requests_from_an_older_one() {
     let default_backend = guarded(SHOP[0], Api::Nginx, "", Guard::AllowList);
     check(&cluster(&[default_backend, public(GUEST, Api::Nginx, APP, "")]));

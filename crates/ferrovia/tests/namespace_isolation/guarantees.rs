@@ -104,7 +104,14 @@ fn check_isolation(
             continue;
         }
         let after = &together[&probe];
-        let is_admitted = pods(after).any(|pod| pod.slot.namespace() == namespace);
+        // A guarded wildcard is not passed over for another provider. It serves this client on its
+        // other hostnames anyway.
+        let is_guarded_wildcard = |site: &Site| {
+            let is_guarded = site.guard.is_some() || probe.is_tls() && !cluster.defaults.is_empty();
+            is_guarded && has_narrower_host(&alone, site, probe)
+        };
+        let mut serving = pods(after).filter_map(|pod| alone.site(pod.slot));
+        let is_admitted = serving.any(|site| !is_guarded_wildcard(site));
         require(!is_admitted, "other namespaces admit nothing", || {
             format!("{probe:?} gets {before:?} from {namespace} alone, but {after:?}")
         })?;
@@ -183,8 +190,9 @@ fn check_breaking(
         if is_denied(cluster, valid, *probe) && !is_exempt {
             require(pods(after).next().is_none(), "breaking never admits", describe)?;
         }
+        // A site with another's Service may be a second bad object.
         let mut matching = cluster.sites.iter().filter(|site| probe.is_for(site));
-        if matching.any(|site| site.foreign_backend() == Some(damaged.slot)) {
+        if matching.any(|site| site.foreign_backend().is_some()) {
             continue;
         }
         let was_foreign = before.iter().all(|reply| reply.pod().is_some_and(is_foreign));
@@ -193,9 +201,21 @@ fn check_breaking(
             && pods(before).all(|pod| cluster.site(pod.slot).is_some_and(names_hostname));
         if !probe.has_host_of(damaged) || was_foreign && is_others_hostname {
             require(before == after, "one bad object stops nothing else", describe)?;
+        } else if was_foreign && !probe.is_for(damaged) && is_newcomer(cluster, damaged, before) {
+            require(pods(after).next().is_some(), "breaking closes no other's hostname", describe)?;
         }
     }
     Ok(())
+}
+
+/// Returns `true` if the sites that reply are older than all of the damaged site's namespace, and
+/// have no handshake of their own that it could have replaced.
+fn is_newcomer(cluster: &Cluster, damaged: &Site, replies: &BTreeSet<Reply>) -> bool {
+    let older = cluster.sites.iter().take_while(|site| site.namespace() != damaged.namespace());
+    let is_first = |pod: Pod| older.clone().any(|site| site.slot == pod.slot);
+    let mut others = cluster.sites.iter().filter(|site| site.slot != damaged.slot);
+    let shapes_handshake = others.any(Site::asks_for_certificate) || !cluster.defaults.is_empty();
+    !shapes_handshake && pods(replies).all(is_first)
 }
 
 /// Returns `true` if a damaged site cannot be expected to precede the site that now replies.
@@ -211,11 +231,15 @@ fn has_lost_precedence(
         let mut serving = pods(replies).filter_map(|pod| cluster.site(pod.slot));
         return serving.all(|site| key(site) != key(damaged));
     }
-    let is_narrower = |site: &Site| {
-        let names_more = site.host == probe.host || damaged.host.is_empty();
-        site.api == damaged.api && site.host != damaged.host && names_more && probe.is_for(site)
-    };
-    cluster.sites.iter().any(is_narrower)
+    has_narrower_host(cluster, damaged, probe)
+}
+
+/// Returns `true` if a site of the same API matches the request by a more specific hostname.
+fn has_narrower_host(cluster: &Cluster, wide: &Site, probe: Probe) -> bool {
+    cluster.sites.iter().any(|site| {
+        let names_more = site.host == probe.host || wide.host.is_empty();
+        site.api == wide.api && site.host != wide.host && names_more && probe.is_for(site)
+    })
 }
 
 /// Lets the objects arrive in random batches, among them the damaged ones, and then repairs those.

@@ -1,6 +1,5 @@
 //! The annotations of one Ingress that apply to its whole host.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use config::static_config::KubernetesIngressNginx as Settings;
@@ -13,7 +12,6 @@ impl Host {
     /// A rejected Ingress still restricts the host, or breaking it would open the other paths. If
     /// another namespace had the host first, it restricts only its own namespace's paths.
     pub(super) fn apply_annotations(&mut self, settings: &Settings, ingresses: &[Rc<Ingress>]) {
-        let mut by_namespace: BTreeMap<String, Option<Rc<Ingress>>> = BTreeMap::new();
         for ingress in ingresses {
             let object = &ingress.object;
             let is_host_wide = !ingress.is_rejected || was_first(ingress, ingresses);
@@ -23,12 +21,13 @@ impl Host {
                     object.nginx_annotation("server-snippet").unwrap_or_default().to_owned();
             }
             if ingress.asks_for_certificate() {
-                choose_client_tls(
-                    by_namespace.entry(object.namespace.clone()).or_default(),
-                    ingress,
-                );
+                let own = self.client_tls_by_namespace.entry(object.namespace.clone());
+                choose_client_tls(own.or_default(), ingress);
                 if is_host_wide {
                     choose_client_tls(&mut self.client_tls_ingress, ingress);
+                }
+                if was_first(ingress, ingresses) {
+                    choose_client_tls(&mut self.first_namespace_client_tls, ingress);
                 }
             }
         }
@@ -43,11 +42,12 @@ impl Host {
             self.passthrough_ingress =
                 first_with(|ingress| ingress.object.nginx_flag("ssl-passthrough") == Some(true));
         }
-        let is_displaced = |own: &Rc<Ingress>| {
-            self.client_tls_ingress.as_ref().is_none_or(|chosen| !Rc::ptr_eq(chosen, own))
-        };
-        self.displaced_client_tls =
-            by_namespace.into_values().flatten().filter(is_displaced).collect();
+    }
+
+    /// Returns `true` if client certificates would deny plain HTTP requests too.
+    pub(super) fn checks_certificate_subject(&self) -> bool {
+        let mut ingresses = self.client_tls_by_namespace.values().flatten();
+        ingresses.any(|ingress| ingress.object.nginx_annotation("auth-tls-match-cn").is_some())
     }
 }
 

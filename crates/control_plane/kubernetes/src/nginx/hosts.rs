@@ -51,8 +51,10 @@ pub(super) struct Host {
     pub(super) server_snippet: String,
     /// The Ingress that defines the client certificate requirements.
     pub(super) client_tls_ingress: Option<Rc<Ingress>>,
-    /// The Ingresses that define other requirements, which only their own namespaces' paths get.
-    pub(super) displaced_client_tls: Vec<Rc<Ingress>>,
+    /// The same in the namespace that had the host first. It applies if the other one is invalid.
+    pub(super) first_namespace_client_tls: Option<Rc<Ingress>>,
+    /// The same in each namespace. It always covers that namespace's own paths.
+    pub(super) client_tls_by_namespace: BTreeMap<String, Option<Rc<Ingress>>>,
     /// The Ingress that enables TLS passthrough.
     pub(super) passthrough_ingress: Option<Rc<Ingress>>,
     /// Whether any Ingress has a certificate for the host.

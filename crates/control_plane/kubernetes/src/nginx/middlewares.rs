@@ -39,6 +39,8 @@ pub(super) struct MiddlewareBuilder<'a> {
     collection_scope: Option<WafCollectionScope>,
 }
 
+pub(super) const ACME_CHALLENGE_PATH: &str = "/.well-known/acme-challenge";
+
 /// A middleware's name suffix and its settings.
 type NamedMiddleware = (&'static str, Middleware);
 
@@ -212,7 +214,7 @@ impl<'a> MiddlewareBuilder<'a> {
     /// Returns `true` for the ACME HTTP-01 challenge path, which is exempt from authentication and
     /// HTTPS redirects.
     fn is_acme_challenge(&self) -> bool {
-        self.location.path.starts_with("/.well-known/acme-challenge")
+        self.location.path.starts_with(ACME_CHALLENGE_PATH)
     }
 
     /// Returns the IP denylist and allowlist middlewares. The error is a user-facing message.

@@ -15,7 +15,7 @@ use super::NginxTranslator;
 use super::backends::{self, nginx_middleware};
 use super::hosts::{Host, Location};
 use super::location_rules::{self, Rank, RouterMatch, Rule, len_i64};
-use super::middlewares::{MiddlewareBuilder, add_middlewares, ip_strategy};
+use super::middlewares::{ACME_CHALLENGE_PATH, MiddlewareBuilder, add_middlewares, ip_strategy};
 use super::names::unique_name;
 use super::secrets::{ClientTls, resolve_client_tls, resolve_displaced_client_tls};
 use crate::ingress::spec::ServiceBackend;
@@ -46,13 +46,8 @@ pub(super) fn translate_host(
     if let Ok(Some(tls)) = &tls {
         let content = &mut routes.output.content;
         content.configuration.tls.options.insert(tls.name.clone(), tls.options.clone());
-        if let Some(ingress) = &host.client_tls_ingress {
-            content.record_location(
-                ConfigObjectKind::TlsOptions,
-                &tls.name,
-                &ingress.object.location("auth-tls-secret"),
-            );
-        }
+        let location = tls.source.object.location("auth-tls-secret");
+        content.record_location(ConfigObjectKind::TlsOptions, &tls.name, &location);
     }
     for location in &host.locations {
         routes.add_location(location, &tls);
@@ -83,12 +78,14 @@ struct PathContext<'a> {
     rules: Vec<Rule>,
     source_location: SourceLocation,
     tls_options: String,
+    /// The values of `is_tls` for which it gets routers.
+    schemes: &'static [bool],
 }
 
 impl PathContext<'_> {
     /// Yields the rules of its routers, each without and with TLS.
     fn router_variants(&self) -> impl Iterator<Item = (&Rule, bool)> {
-        self.rules.iter().flat_map(|rule| [(rule, false), (rule, true)])
+        self.rules.iter().flat_map(|rule| self.schemes.iter().map(move |is_tls| (rule, *is_tls)))
     }
 }
 
@@ -131,6 +128,7 @@ impl HostRouterBuilder<'_> {
                 .ok()
                 .and_then(|tls| tls.as_ref())
                 .map_or_else(String::new, |tls| tls.name.clone()),
+            schemes: &[false, true],
         };
         let has_others = self.host.locations.len() > 1 || location.path() != "/";
         if location.ingress.is_restricted && has_others && !self.has_traversal_guard {
@@ -150,10 +148,36 @@ impl HostRouterBuilder<'_> {
                 }
             }
         }
-        // Fail closed: a path must not be open without its protection, and no broader path may take
-        // its requests.
-        let backend = backend.filter(|_| !location.ingress.is_rejected);
-        let instead = match backend.map(|backend| self.translate_path(&context, backend, tls)) {
+        self.serve_or_close(context, backend.filter(|_| !location.ingress.is_rejected), tls);
+    }
+
+    /// Fails closed on errors: a path must not be open without its protection, and no broader path
+    /// may take its requests.
+    fn serve_or_close(
+        &mut self,
+        mut context: PathContext<'_>,
+        backend: Option<&ServiceBackend>,
+        of_host: &Result<Option<ClientTls>, String>,
+    ) {
+        let (settings, namespace) = (self.translator.settings, &context.ingress.namespace);
+        // Client TLS applies to the whole host, but never replaces that of another namespace.
+        let tls = of_host.as_ref().map_err(Clone::clone).and_then(|of_host| {
+            let host = (self.host, of_host.as_ref());
+            Ok((resolve_displaced_client_tls(settings, self.view, host, namespace)?, of_host))
+        });
+        // The missing Secret may be waiting for this challenge, which needs no certificate.
+        let is_open_challenge = context.location.path().starts_with(ACME_CHALLENGE_PATH)
+            && !self.host.checks_certificate_subject();
+        if let Some(backend) = backend.filter(|_| tls.is_err() && is_open_challenge) {
+            context.schemes = &[false];
+            let is_served = self.translate_path(&context, backend, None).is_ok();
+            context.schemes = if is_served { &[true] } else { &[false, true] };
+        }
+        let result = backend.map(|backend| {
+            let (own, of_host) = tls?;
+            self.translate_path(&context, backend, own.as_ref().or(of_host.as_ref()))
+        });
+        let instead = match result {
             Some(Ok(())) => return,
             Some(Err(problem)) => {
                 let hint = "its paths return 503 until this is fixed";
@@ -172,7 +196,7 @@ impl HostRouterBuilder<'_> {
         &mut self,
         context: &PathContext<'_>,
         backend: &ServiceBackend,
-        tls: &Result<Option<ClientTls>, String>,
+        client_tls: Option<&ClientTls>,
     ) -> Result<(), String> {
         let (settings, view, ingress) = (self.translator.settings, self.view, context.ingress);
         let about = NginxIngressPath {
@@ -185,10 +209,7 @@ impl HostRouterBuilder<'_> {
         };
         let mut steps =
             MiddlewareBuilder::new(settings, view, self.host, &context.location.ingress, &about)?;
-        // Client TLS applies to the whole host, but never replaces that of another namespace.
-        let of_host = tls.as_ref().map_err(Clone::clone)?.as_ref();
-        let own = resolve_displaced_client_tls(settings, view, self.host, &ingress.namespace)?;
-        steps.client_tls = own.as_ref().or(of_host);
+        steps.client_tls = client_tls;
         let service = match context.location.path_index {
             Some(_) => format!(
                 "{}-{}-{}-{}",
@@ -247,7 +268,7 @@ impl HostRouterBuilder<'_> {
                 &steps,
             )?;
         }
-        for is_tls in [false, true] {
+        for &is_tls in context.schemes {
             self.add_www_redirect(context, &of(is_tls).default_service, is_tls);
         }
         for (rule, is_tls) in context.router_variants() {

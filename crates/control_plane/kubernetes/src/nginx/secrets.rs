@@ -1,9 +1,11 @@
 //! Resolves the Secrets and ConfigMaps that annotations reference.
 
+use std::rc::Rc;
+
 use config::dynamic::{ClientAuth, NginxClientCertPolicy, TlsOptions};
 use config::static_config::KubernetesIngressNginx as Settings;
 
-use super::hosts::Host;
+use super::hosts::{Host, Ingress};
 use super::names::unique_name;
 use crate::object_store::{
     ClusterView, Kind, Object, find_secret, object_id, read_ca, read_crl, read_value,
@@ -133,6 +135,8 @@ const DEFAULT_VERIFY_DEPTH: i64 = 1;
 
 /// The client TLS requirements of a host.
 pub(super) struct ClientTls {
+    /// The Ingress that defines them.
+    pub(super) source: Rc<Ingress>,
     pub(super) name: String,
     pub(super) options: TlsOptions,
     /// The checks that run after the handshake.
@@ -153,20 +157,24 @@ pub(super) fn resolve_client_tls(
     view: &ClusterView<'_>,
     host: &Host,
 ) -> Result<Option<ClientTls>, String> {
-    let ingress = host.client_tls_ingress.as_ref();
-    ingress.map(|it| parse_client_tls(settings, view, &it.object, Handshake::Own)).transpose()
+    let parse = |ingress: &Option<Rc<Ingress>>| {
+        ingress.as_ref().map(|it| parse_client_tls(settings, view, it, Handshake::Own)).transpose()
+    };
+    // A newcomer's mistake closes only its own namespace's paths.
+    parse(&host.client_tls_ingress).or_else(|_| parse(&host.first_namespace_client_tls))
 }
 
-/// Parses the `auth-tls-…` of a namespace on a host whose handshake has other settings. The error
+/// Parses the `auth-tls-…` of a namespace, unless the host's handshake has these settings. The error
 /// is a user-facing message.
 pub(super) fn resolve_displaced_client_tls(
     settings: &Settings,
     view: &ClusterView<'_>,
-    host: &Host,
+    (host, of_host): (&Host, Option<&ClientTls>),
     namespace: &str,
 ) -> Result<Option<ClientTls>, String> {
-    let ingress = host.displaced_client_tls.iter().find(|it| it.object.namespace == namespace);
-    ingress.map(|it| parse_client_tls(settings, view, &it.object, Handshake::Foreign)).transpose()
+    let own = host.client_tls_by_namespace.get(namespace).and_then(Option::as_ref);
+    let own = own.filter(|own| of_host.is_none_or(|tls| !Rc::ptr_eq(&tls.source, own)));
+    own.map(|it| parse_client_tls(settings, view, it, Handshake::Foreign)).transpose()
 }
 
 /// Whose settings the handshake has.
@@ -180,12 +188,14 @@ enum Handshake {
 fn parse_client_tls(
     settings: &Settings,
     view: &ClusterView<'_>,
-    ingress: &Object,
+    source: &Rc<Ingress>,
     handshake: Handshake,
 ) -> Result<ClientTls, String> {
+    let ingress = &*source.object;
     let written = ingress.nginx_annotation("auth-tls-secret");
     let name = format!("{}-{}-{}", ingress.namespace, ingress.name, written.unwrap_or("tls"));
     let mut tls = ClientTls {
+        source: Rc::clone(source),
         name: unique_name(view, ingress, &name),
         options: TlsOptions::default(),
         cert_policy: None,

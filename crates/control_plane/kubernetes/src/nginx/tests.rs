@@ -276,6 +276,20 @@ fn tls_host_redirects_all_its_ingresses_to_https() {
 }
 
 #[test]
+fn missing_auth_tls_secret_leaves_the_acme_challenge_open_over_plain_http() {
+    let is_served = |annotations: Value| {
+        let mut rig = Rig::new(Settings::default());
+        rig.ingress("1", annotations, "a.test", ROOT);
+        rig.ingress("2", json!({}), "a.test", &[("/.well-known/acme-challenge/x", "Exact")]);
+        let (http, _) = rig.read();
+        let routers = ["shop-2-rule-0-path-0", "shop-2-rule-0-path-0-tls"];
+        routers.map(|name| http.routers[name].service == "shop-2-web-80")
+    };
+    assert_eq!(is_served(json!({"auth-tls-secret": "gone"})), [true, false]);
+    assert_eq!(is_served(json!({"auth-tls-secret": "gone", "auth-tls-match-cn": "a"})), [false; 2]);
+}
+
+#[test]
 fn missing_auth_tls_secret_fails_whole_host_closed() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"auth-tls-secret": "shop/gone"}), "a.test", &[("/admin", "Prefix")]);
