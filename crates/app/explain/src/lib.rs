@@ -15,6 +15,7 @@
 //! - Output: `explanation.rs`, `text_output.rs`, `hints.rs`
 //! - `ferrovia diff`: `diff/mod.rs`, `diff/request_search.rs`, `diff/lost_guards/mod.rs`
 
+mod cache_steps;
 pub mod diff;
 mod entry_point_checks;
 mod entry_point_selection;

@@ -33,6 +33,10 @@ impl Host for PreviewHost<'_> {
         self.trusts_peer
     }
 
+    fn may_cache(&self, upstream: usize) -> bool {
+        self.service.upstream_may_cache[upstream]
+    }
+
     fn has_body(&self) -> bool {
         false
     }

@@ -18,6 +18,7 @@ pub(crate) fn new_exchange(connection: &Rc<ClientConnectionInfo>, request: Reque
         failure: None,
         retry_budget: None,
         guard_count: 0,
+        cache_notes: Default::default(),
         subrequest_client: Rc::new(NoUpstreams),
         started_at: Instant::now(),
         record: Box::default(),

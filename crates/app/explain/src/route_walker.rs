@@ -21,6 +21,7 @@ use routing::{
 use telemetry::ReasonCode;
 use util::url::UrlParts;
 
+use crate::cache_steps::PassedCaches;
 use crate::router_matching::{self, RouterListing};
 use crate::{
     ExplainableConfig, Explanation, ForwardedRequest, GeneratedResponse, MiddlewareStep,
@@ -35,6 +36,7 @@ pub(crate) struct RouteWalker<'s, 'e> {
     exchange: Exchange,
     now: CoarseInstant,
     trusts_peer: bool,
+    caches: PassedCaches<'s>,
     explanation: &'e mut Explanation,
 }
 
@@ -52,6 +54,7 @@ impl<'s, 'e> RouteWalker<'s, 'e> {
             router_listing,
             exchange,
             trusts_peer,
+            caches: PassedCaches::default(),
             now: CoarseInstant::from_instant(Instant::now()),
             explanation,
         }
@@ -78,10 +81,14 @@ impl<'s, 'e> RouteWalker<'s, 'e> {
             Some(refusal) => self.record_response(refusal),
             None => self.walk_routers(first),
         }
+        self.caches.describe(&self.exchange, &mut self.explanation.middlewares);
         Some(first)
     }
 
     fn walk_routers(&mut self, first: &'s Route) {
+        if first.has_later_cache {
+            self.exchange.cache_notes.record_arrival(&self.exchange.request);
+        }
         let mut route = first;
         loop {
             if !self.preview_middlewares(&route.stages) {
@@ -145,7 +152,12 @@ impl<'s, 'e> RouteWalker<'s, 'e> {
                     preview.and_then(|it| describe_internal_response(internal, it));
                 return None;
             }
-            ServiceKind::Nginx(nginx) => return self.walk_nginx(nginx),
+            ServiceKind::Nginx(nginx) => {
+                if nginx.is_guard {
+                    self.caches.enter_guard(&service.name);
+                }
+                return self.walk_nginx(nginx);
+            }
             ServiceKind::Scripted(scripted) => {
                 match scripted.file_service.resolve_script(&self.exchange) {
                     Some(script) => {
@@ -307,8 +319,10 @@ impl<'s, 'e> RouteWalker<'s, 'e> {
     }
 
     /// Previews the middlewares and returns `true` if the request passes all of them.
-    fn preview_middlewares(&mut self, stages: &[Stage]) -> bool {
+    fn preview_middlewares(&mut self, stages: &'s [Stage]) -> bool {
+        self.exchange.cache_notes.record_hop(stages);
         stages.iter().all(|stage| {
+            self.caches.enter_stage(stage, &mut self.exchange);
             let before = self.exchange.request.clone_head();
             let preview = stage.preview(&mut self.exchange);
             let mut clauses = middleware_effects::describe_changes(&before, &self.exchange.request);
@@ -329,6 +343,10 @@ impl<'s, 'e> RouteWalker<'s, 'e> {
                     (format!("returns {}{because}{words}", answer.text), Some(answer))
                 }
             };
+            if answer.is_none() {
+                let index = self.explanation.middlewares.len();
+                self.caches.pass_stage(stage, index, &mut self.exchange);
+            }
             self.explanation.middlewares.push(MiddlewareStep { name, kind, effect });
             self.explanation.answer = answer;
             self.explanation.answer.is_none()

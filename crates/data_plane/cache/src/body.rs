@@ -124,6 +124,19 @@ impl CachedBody {
         waiting.into_iter().for_each(Waker::wake);
     }
 
+    /// Returns `true` if the body has ended before it was complete.
+    #[inline]
+    #[must_use]
+    pub fn is_broken(&self) -> bool {
+        self.complete_body.get().is_none() && self.has_ended_early()
+    }
+
+    #[cold]
+    fn has_ended_early(&self) -> bool {
+        // It may have completed since the caller looked.
+        self.lock_partial().has_ended && self.complete_body.get().is_none()
+    }
+
     /// Returns the number of bytes received so far for an incomplete body.
     #[must_use]
     pub fn received_bytes(&self) -> u64 {

@@ -8,6 +8,7 @@ use http::{HeaderName, StatusCode};
 
 use crate::cache_control::{ResponseDirectives, parse_delta_seconds};
 use crate::dates::parse_date_header;
+use crate::refusal::UncacheableReason;
 use crate::vary;
 
 /// The operator's cache settings. Zero means none.
@@ -27,8 +28,10 @@ pub struct CachePolicy {
 /// The properties of a request that affect cacheability.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestPrivacyFlags {
-    /// The request has `Authorization`, or a middleware has authenticated a user.
+    /// The request has `Authorization`, or is identified.
     pub is_user_specific: bool,
+    /// See [`crate::CacheClient::is_identified`].
+    pub is_identified: bool,
     /// The request has cookies, which may identify a user.
     pub has_cookies: bool,
 }
@@ -48,27 +51,12 @@ pub struct FreshnessRules {
     pub stale_while_revalidate: Duration,
     /// The `stale-if-error` window.
     pub stale_if_error: Duration,
+    /// The upstream has declared the response to be the same for identified users.
+    pub is_public: bool,
+    /// The validators are those of an error page or a fallback, and not of the requested resource.
+    pub has_foreign_validators: bool,
     /// Headers that are not stored.
     pub excluded_headers: Vec<HeaderName>,
-}
-
-/// Why a response is not stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UncacheableReason {
-    /// The upstream sent `no-store` or `private`.
-    Forbidden,
-    /// The request is authenticated, and the response is not marked as shareable.
-    Personal,
-    /// The request has reached access control behind the cache, which a hit would bypass.
-    Guarded,
-    /// The response sets a cookie.
-    Cookie,
-    /// The response varies on something that cannot be matched, such as `Vary: *`.
-    Vary,
-    /// The response has no freshness lifetime.
-    NoLifetime,
-    /// The status is not cacheable: partial content, or a response to a conditional request.
-    Status,
 }
 
 /// The cacheability check.
@@ -99,8 +87,11 @@ impl Cacheability {
         {
             return Err(UncacheableReason::Forbidden);
         }
-        let is_for_all =
-            directives.is_public || directives.must_revalidate || directives.s_maxage.is_some();
+        // RFC 9111, 3.5 gives `must-revalidate` this meaning only where the upstream itself checks
+        // `Authorization`. Elsewhere, applications send it with personal pages.
+        let is_for_all = directives.is_public
+            || directives.s_maxage.is_some()
+            || directives.must_revalidate && !privacy.is_identified;
         if privacy.is_user_specific && !is_for_all {
             return Err(UncacheableReason::Personal);
         }
@@ -169,8 +160,23 @@ impl FreshnessRules {
                 policy.stale_while_revalidate,
             ),
             stale_if_error: window(directives.stale_if_error, policy.stale_if_error),
+            is_public: directives.is_public || directives.s_maxage.is_some(),
+            has_foreign_validators: false,
             excluded_headers: directives.excluded_headers,
         }
+    }
+
+    /// Applies the rules of a response that this one has replaced, where they are stricter.
+    pub fn restrict_to(&mut self, replaced: &Self) {
+        let remaining = replaced.lifetime.saturating_sub(replaced.initial_age);
+        self.lifetime = self.lifetime.min(self.initial_age.saturating_add(remaining));
+        self.always_revalidates |= replaced.always_revalidates;
+        self.allows_stale &= replaced.allows_stale;
+        self.stale_while_revalidate =
+            self.stale_while_revalidate.min(replaced.stale_while_revalidate);
+        self.stale_if_error = self.stale_if_error.min(replaced.stale_if_error);
+        self.is_public &= replaced.is_public;
+        self.has_foreign_validators = true;
     }
 
     /// Returns `true` if the response can ever be served without revalidation.

@@ -9,12 +9,12 @@ use foldhash::quality::RandomState;
 /// The cache key of a request. It is built per request, so it borrows all parts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CacheKey<'a> {
-    /// The canonical hostname.
+    /// The host and port, as the upstream gets them.
     pub host: &'a [u8],
-    /// The port, unless it is the default.
-    pub port: &'a [u8],
     /// Path and query.
     pub target: &'a [u8],
+    /// The path before middlewares, if they have changed it. Many pages may share one target.
+    pub public_path: &'a [u8],
     pub forwarded: ForwardedKeyParts<'a>,
 }
 
@@ -24,6 +24,8 @@ pub struct CacheKey<'a> {
 pub struct ForwardedKeyParts<'a> {
     /// The router or service that handles the request. Others may route the same URL elsewhere.
     pub owner_id: u64,
+    /// Identifies the request headers that earlier middlewares set.
+    pub header_edits: u64,
     /// `http` or `https`. This and the next fields hold what downstream proxies report about the
     /// client's request.
     pub scheme: &'a [u8],
@@ -31,6 +33,8 @@ pub struct ForwardedKeyParts<'a> {
     pub forwarded_port: &'a [u8],
     /// The path prefix that middlewares stripped.
     pub stripped_prefix: &'a [u8],
+    /// The path that middlewares replaced.
+    pub replaced_path: &'a [u8],
     /// Other headers that some upstreams depend on.
     pub extra_headers: &'a [u8],
 }
@@ -38,27 +42,40 @@ pub struct ForwardedKeyParts<'a> {
 /// An owned cache key.
 #[derive(Debug)]
 pub(crate) struct StoredKey {
-    /// Hash of the URL: host, port and target.
+    /// Hash of the URL: host, target and public path.
     pub(crate) url_hash: u64,
     owner_id: u64,
-    /// All parts in order, each terminated by a line feed, which no part can contain.
+    header_edits: u64,
+    /// All parts in order, each terminated by a line feed, which only the last can contain.
     joined_parts: Box<[u8]>,
 }
 
 const URL_PART_COUNT: usize = 3;
 
 impl<'a> CacheKey<'a> {
-    fn parts(&self) -> [&'a [u8]; 8] {
+    fn parts(&self) -> [&'a [u8]; 9] {
         let ForwardedKeyParts {
             scheme,
             forwarded_host,
             forwarded_port,
             stripped_prefix,
+            replaced_path,
             extra_headers,
-            ..
+            owner_id: _,
+            header_edits: _,
         } = self.forwarded;
-        let Self { host, port, target, .. } = *self;
-        [host, port, target, scheme, forwarded_host, forwarded_port, stripped_prefix, extra_headers]
+        let Self { host, target, public_path, forwarded: _ } = *self;
+        [
+            host,
+            target,
+            public_path,
+            scheme,
+            forwarded_host,
+            forwarded_port,
+            stripped_prefix,
+            replaced_path,
+            extra_headers,
+        ]
     }
 
     /// Hashes only the URL; the context is compared on lookup.
@@ -66,8 +83,10 @@ impl<'a> CacheKey<'a> {
     pub(crate) fn url_hash(&self, hasher: &RandomState) -> u64 {
         let mut hasher = hasher.build_hasher();
         hasher.write(self.host);
-        hasher.write(self.port);
         hasher.write(self.target);
+        if !self.public_path.is_empty() {
+            hasher.write(self.public_path);
+        }
         hasher.finish()
     }
 
@@ -83,6 +102,7 @@ impl<'a> CacheKey<'a> {
             hasher.write_u8(b'\n');
         }
         hasher.write_u64(self.forwarded.owner_id);
+        hasher.write_u64(self.forwarded.header_edits);
         hash_extra(&mut hasher);
         hasher.finish()
     }
@@ -96,7 +116,8 @@ impl StoredKey {
             joined.extend_from_slice(text);
             joined.push(b'\n');
         }
-        Self { url_hash, owner_id: key.forwarded.owner_id, joined_parts: joined.into() }
+        let ForwardedKeyParts { owner_id, header_edits, .. } = key.forwarded;
+        Self { url_hash, owner_id, header_edits, joined_parts: joined.into() }
     }
 
     /// Returns `true` if this key equals `key`.
@@ -104,13 +125,8 @@ impl StoredKey {
     pub(crate) fn matches(&self, key: &CacheKey<'_>, hash: u64) -> bool {
         self.url_hash == hash
             && self.owner_id == key.forwarded.owner_id
+            && self.header_edits == key.forwarded.header_edits
             && strip_parts(&self.joined_parts, &key.parts()).is_some_and(<[u8]>::is_empty)
-    }
-
-    /// Returns `true` if `key` has the same URL, regardless of context.
-    pub(crate) fn matches_url(&self, key: &CacheKey<'_>, hash: u64) -> bool {
-        self.url_hash == hash
-            && strip_parts(&self.joined_parts, &key.parts()[..URL_PART_COUNT]).is_some()
     }
 
     /// Returns `true` if both keys have the same URL.
@@ -122,7 +138,7 @@ impl StoredKey {
     }
 
     /// Returns all parts, in the order of [`CacheKey::parts`].
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &[u8]> {
+    fn parts(&self) -> impl Iterator<Item = &[u8]> {
         self.joined_parts.split(|byte| *byte == b'\n')
     }
 
@@ -135,6 +151,7 @@ impl PartialEq for StoredKey {
     fn eq(&self, other: &Self) -> bool {
         self.url_hash == other.url_hash
             && self.owner_id == other.owner_id
+            && self.header_edits == other.header_edits
             && self.joined_parts == other.joined_parts
     }
 }
@@ -174,12 +191,12 @@ mod tests {
         let stored = StoredKey::new(&key_of_a, hash);
         let check = |other: CacheKey<'_>, is_it, is_there| {
             assert_eq!(stored.matches(&other, hash), is_it, "{other:?}");
-            assert_eq!(stored.matches_url(&other, hash), is_there, "{other:?}");
             assert_eq!(stored.has_same_url(&StoredKey::new(&other, hash)), is_there, "{other:?}");
         };
         check(key_of_a, true, true);
         check(key("a", "/b", "https", 1), false, true);
         check(key("a", "/b", "http", 2), false, true);
+        check(CacheKey { public_path: b"/c", ..key_of_a }, false, false);
         check(key("a", "/bc", "http", 1), false, false);
         check(key("a", "/", "http", 1), false, false);
         check(key("", "a/b", "http", 1), false, false);

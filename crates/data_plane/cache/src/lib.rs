@@ -9,11 +9,13 @@
 //!
 //! - All caches that release memory under pressure, also of static files: `shrinkable_caches.rs`
 //! - Cacheability and freshness: `cacheability.rs`, `response.rs`
-//! - Keys and variants: `key.rs`, `vary.rs`
-//! - Eviction and removal: `eviction.rs`, `invalidation.rs`, `purge.rs`
+//! - Keys and variants: `key.rs`, `vary.rs`, `audience.rs`
+//! - Eviction and removal: `eviction.rs`, `invalidation.rs`, `purge.rs`, `url_index.rs`
+//! - Why a response was not stored: `refusal.rs`
 //! - The middleware: `crates/middlewares/middleware/src/http_cache/`
 
 mod accept_encoding_check;
+mod audience;
 mod body;
 mod cache_control;
 mod cacheability;
@@ -24,6 +26,7 @@ mod invalidation;
 mod key;
 mod memory_budget;
 mod purge;
+mod refusal;
 mod response;
 pub mod shrinkable_caches;
 mod store;
@@ -31,17 +34,19 @@ mod stored_headers;
 mod structured_fields;
 #[cfg(test)]
 mod testing;
+mod url_index;
 mod vary;
 
+pub use self::audience::CacheClient;
 pub use self::body::{CachedBody, CachedBodyReader, CachedChunk};
 pub use self::cache_control::{RequestDirectives, ResponseDirectives};
-pub use self::cacheability::{
-    CachePolicy, Cacheability, FreshnessRules, RequestPrivacyFlags, UncacheableReason,
-};
+pub use self::cacheability::{CachePolicy, Cacheability, FreshnessRules, RequestPrivacyFlags};
 pub use self::counters::CacheOutcome;
 pub use self::key::{CacheKey, ForwardedKeyParts};
 pub use self::memory_budget::MemoryReservation;
 pub use self::purge::{PurgeRelay, PurgeSelector};
-pub use self::response::{CachedResponse, PendingCacheEntry, ReuseDecision};
+pub use self::refusal::UncacheableReason;
+pub use self::response::{CachedResponse, EntryTerms, PendingCacheEntry, ReuseDecision};
 pub use self::store::{CacheStats, CacheStore};
-pub use self::vary::has_underscore_alias;
+pub use self::url_index::{EntryUrl, UrlRole};
+pub use self::vary::{has_alias, hyphenated, vary_names};

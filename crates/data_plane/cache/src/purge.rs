@@ -6,6 +6,7 @@ use http::HeaderName;
 use util::url::{UrlParts, split_host_port};
 
 use crate::response::CachedResponse;
+use crate::url_index::{EntryUrl, UrlRole};
 
 /// A selector for the responses to purge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +14,7 @@ pub enum PurgeSelector {
     All,
     /// All responses with this tag in `Surrogate-Key`, `Cache-Tag` or `xkey`.
     Tag(String),
-    /// All responses for one URL, for any scheme, router and client.
+    /// All responses for one URL, for any spelling, scheme, router and client.
     Address {
         host: String,
         port: String,
@@ -61,43 +62,32 @@ impl PurgeSelector {
         })
     }
 
-    pub(crate) fn matches(&self, response: &CachedResponse) -> bool {
-        match self {
-            Self::All => true,
-            Self::Tag(tag) => {
-                let fields = response.headers().to_list();
-                let values = TAG_HEADERS.iter().flat_map(|name| fields.get_all(name));
-                let is_between = |byte: &u8| matches!(byte, b' ' | b',' | b'\t');
-                let mut tags = values.flat_map(|value| value.as_bytes().split(is_between));
-                tags.any(|found| found == tag.as_bytes())
+    /// Returns a test for the responses that it selects.
+    pub(crate) fn matcher(&self) -> impl Fn(&CachedResponse) -> bool {
+        let wanted = match self {
+            Self::All | Self::Tag(_) => Box::default(),
+            Self::Address { host, port, target } | Self::Beginning { host, port, target } => {
+                EntryUrl::new(UrlRole::Page, host, port, target).text
             }
-            Self::Address { host, port, target } => {
-                matches_url(response, host, port, |cached_target| {
-                    *cached_target == *target.as_bytes()
-                })
-            }
-            Self::Beginning { host, port, target } => {
-                matches_url(response, host, port, |cached_target| {
-                    cached_target.starts_with(target.as_bytes())
-                })
+        };
+        move |response| {
+            let mut urls = response.urls.iter().map(|(_, url)| &url.text);
+            match self {
+                Self::All => true,
+                Self::Tag(tag) => has_tag(response, tag),
+                Self::Address { .. } => urls.any(|url| *url == wanted),
+                Self::Beginning { .. } => urls.any(|url| url.starts_with(&wanted)),
             }
         }
     }
 }
 
-/// Matches the URL, both with and without the prefix that middlewares stripped.
-fn matches_url(
-    response: &CachedResponse,
-    host: &str,
-    port: &str,
-    matches_target: impl Fn(&[u8]) -> bool,
-) -> bool {
-    let parts: Vec<&[u8]> = response.key.parts().collect();
-    let [of_host, of_port, target, _, _, _, prefix, ..] = parts[..] else { return false };
-    of_host == host.as_bytes()
-        && of_port == port.as_bytes()
-        && (matches_target(target)
-            || !prefix.is_empty() && matches_target(&[prefix, target].concat()))
+fn has_tag(response: &CachedResponse, tag: &str) -> bool {
+    let fields = response.headers().to_list();
+    let values = TAG_HEADERS.iter().flat_map(|name| fields.get_all(name));
+    let is_between = |byte: &u8| matches!(byte, b' ' | b',' | b'\t');
+    let mut tags = values.flat_map(|value| value.as_bytes().split(is_between));
+    tags.any(|found| found == tag.as_bytes())
 }
 
 #[cfg(test)]

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use exchange::ClientInput;
 use header_list::HeaderList;
 use http::header::{DATE, ETAG, LAST_MODIFIED};
 use http::{HeaderName, HeaderValue, StatusCode};
 
+use crate::audience::{Audience, CacheClient};
 use crate::body::CachedBody;
 use crate::cache_control::RequestDirectives;
 use crate::cacheability::FreshnessRules;
@@ -18,12 +20,14 @@ use crate::eviction::QueueTag;
 use crate::key::StoredKey;
 use crate::memory_budget::MemoryReservation;
 use crate::stored_headers::StoredHeaders;
-use crate::vary::VaryKey;
+use crate::url_index::EntryUrl;
 
 /// A cached response. It may outlive its eviction.
 pub struct CachedResponse {
     pub(crate) key: StoredKey,
-    pub(crate) vary_key: VaryKey,
+    pub(crate) audience: Audience,
+    /// With their hashes.
+    pub(crate) urls: Box<[(u64, EntryUrl)]>,
     pub status: StatusCode,
     headers: StoredHeaders,
     pub body: Arc<CachedBody>,
@@ -60,12 +64,23 @@ const ERROR_BACKOFF: Duration = Duration::from_secs(2);
 /// Cap of the hit count.
 const HIT_COUNT_MAX: u8 = 3;
 
+/// The terms on which a response is stored.
+#[derive(Default)]
+pub struct EntryTerms {
+    pub freshness: FreshnessRules,
+    /// The inputs in which a client must equal the first one, besides the headers in `Vary`.
+    pub inputs: Vec<ClientInput>,
+    /// The URLs by which writes and purges remove it.
+    pub urls: Vec<EntryUrl>,
+}
+
 /// A response for which no memory is reserved yet.
 pub struct PendingCacheEntry {
     pub(crate) key: StoredKey,
     status: StatusCode,
     headers: StoredHeaders,
-    vary_key: VaryKey,
+    audience: Audience,
+    pub(crate) urls: Box<[(u64, EntryUrl)]>,
     etag: Option<HeaderValue>,
     last_modified: Option<SystemTime>,
     freshness: FreshnessRules,
@@ -77,7 +92,8 @@ impl PendingCacheEntry {
         key: StoredKey,
         status: StatusCode,
         headers: &HeaderList,
-        request: &HeaderList,
+        audience: Audience,
+        urls: Box<[(u64, EntryUrl)]>,
         freshness: FreshnessRules,
         now: Instant,
     ) -> Self {
@@ -86,7 +102,8 @@ impl PendingCacheEntry {
         Self {
             key,
             status,
-            vary_key: VaryKey::new(headers, request),
+            audience,
+            urls,
             etag: list.get(ETAG).cloned(),
             // RFC 9111, 4.3.2: fall back to `Date` if there is no `Last-Modified`.
             last_modified: parse_date_header(&list, &LAST_MODIFIED)
@@ -99,8 +116,9 @@ impl PendingCacheEntry {
 
     /// Returns the approximate size in bytes, excluding the body.
     pub(crate) fn size_bytes(&self) -> u64 {
-        let texts = self.key.size_bytes() + self.headers.size_bytes() + self.vary_key.size_bytes();
-        (size_of::<CachedResponse>() + OVERHEAD_BYTES + texts) as u64
+        let texts = self.key.size_bytes() + self.headers.size_bytes() + self.audience.size_bytes();
+        let urls: usize = self.urls.iter().map(|(_, url)| url.size_bytes()).sum();
+        (size_of::<CachedResponse>() + OVERHEAD_BYTES + texts + urls) as u64
     }
 
     pub(crate) fn into_response(
@@ -111,7 +129,8 @@ impl PendingCacheEntry {
         let size = self.size_bytes() + body.length().unwrap_or(0);
         CachedResponse {
             key: self.key,
-            vary_key: self.vary_key,
+            audience: self.audience,
+            urls: self.urls,
             status: self.status,
             headers: self.headers,
             body,
@@ -132,6 +151,24 @@ impl PendingCacheEntry {
 const OVERHEAD_BYTES: usize = 256;
 
 impl CachedResponse {
+    /// Returns `true` if a client with the response's key may get it.
+    #[inline]
+    pub(crate) fn is_for(&self, client: &impl CacheClient) -> bool {
+        // A page for anonymous clients is not the one that the upstream would give a user.
+        (self.freshness.is_public || !client.is_identified()) && self.audience.includes(client)
+    }
+
+    /// Returns the [`EntryTerms::inputs`].
+    pub fn inputs(&self) -> impl Iterator<Item = &ClientInput> {
+        self.audience.inputs()
+    }
+
+    /// Returns `true` if the upstream can confirm the response by its validators.
+    #[must_use]
+    pub fn can_revalidate(&self) -> bool {
+        !self.freshness.has_foreign_validators
+    }
+
     /// Returns the current age.
     #[inline]
     #[must_use]
@@ -279,7 +316,9 @@ mod tests {
         let terms = FreshnessRules { lifetime, ..terms };
         let now = Instant::now();
         let key = StoredKey::new(&CacheKey::default(), 0);
-        let draft = PendingCacheEntry::new(key, StatusCode::OK, &headers, &request, terms, now);
+        let audience = Audience::new(&headers, Vec::new(), &request);
+        let draft =
+            PendingCacheEntry::new(key, StatusCode::OK, &headers, audience, [].into(), terms, now);
         let reservation = MemoryBudget::new(9999).try_reserve(draft.size_bytes()).expect("room");
         draft.into_response(Arc::new(CachedBody::from_bytes("".into())), reservation)
     }

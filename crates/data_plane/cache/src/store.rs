@@ -1,10 +1,10 @@
 //! The response store, shared by all workers.
 //!
 //! The table consists of many small copy-on-write sets, so lookups are lock-free. Insertions and
-//! removals briefly take the lock on [`EvictionQueues`]; nothing is freed while it is held.
+//! removals briefly take the lock on the [`Directory`]; no response is freed while it is held.
 
 use std::fmt;
-use std::hash::Hasher;
+use std::hash::{BuildHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
@@ -15,15 +15,17 @@ use header_list::HeaderList;
 use http::StatusCode;
 use util::memory_pressure::{MemoryPressure, pool_bytes};
 
+use crate::audience::{Audience, CacheClient};
 use crate::body::CachedBody;
-use crate::cacheability::FreshnessRules;
 use crate::counters::{CacheOutcome, OutcomeCounters};
 use crate::eviction::EvictionQueues;
 use crate::invalidation::{HitForPassTable, InvalidationLog};
 use crate::key::{CacheKey, StoredKey};
 use crate::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::purge::{PurgeRelay, PurgeSelector};
-use crate::response::{CachedResponse, PendingCacheEntry};
+use crate::refusal::{RefusalLog, UncacheableReason};
+use crate::response::{CachedResponse, EntryTerms, PendingCacheEntry};
+use crate::url_index::{EntryUrl, UrlIndex};
 
 /// The responses of one cache.
 pub struct CacheStore {
@@ -31,11 +33,18 @@ pub struct CacheStore {
     hasher: RandomState,
     sets: Box<[ArcSwapOption<Set>]>,
     budget: Arc<MemoryBudget>,
-    eviction_queues: Mutex<EvictionQueues>,
+    directory: Mutex<Directory>,
     invalidations: InvalidationLog,
     hit_for_pass: HitForPassTable,
+    refusals: RefusalLog,
     outcome_counters: OutcomeCounters,
     purge_relay: OnceLock<PurgeRelay>,
+}
+
+/// The stored responses, in the orders that removals need.
+struct Directory {
+    queues: EvictionQueues,
+    urls: UrlIndex,
 }
 
 /// Ordered newest first.
@@ -66,9 +75,13 @@ impl CacheStore {
             hasher: RandomState::default(),
             sets: (0..sets).map(|_| ArcSwapOption::empty()).collect(),
             budget: MemoryBudget::new(bytes_max),
-            eviction_queues: Mutex::new(EvictionQueues::new()),
+            directory: Mutex::new(Directory {
+                queues: EvictionQueues::new(),
+                urls: UrlIndex::default(),
+            }),
             invalidations: InvalidationLog::new(),
             hit_for_pass: HitForPassTable::new(),
+            refusals: RefusalLog::new(),
             outcome_counters: OutcomeCounters::default(),
             purge_relay: OnceLock::new(),
         }
@@ -77,11 +90,17 @@ impl CacheStore {
     /// Returns the newest response that matches a request, regardless of its age.
     #[inline]
     #[must_use]
-    pub fn find(&self, key: &CacheKey<'_>, request: &HeaderList) -> Option<Arc<CachedResponse>> {
+    pub fn find(
+        &self,
+        key: &CacheKey<'_>,
+        client: &impl CacheClient,
+    ) -> Option<Arc<CachedResponse>> {
         let hash = key.url_hash(&self.hasher);
         let set = self.set_for_hash(hash).load();
-        let is_match =
-            |it: &&Arc<CachedResponse>| it.key.matches(key, hash) && it.vary_key.matches(request);
+        // A revalidation may have stored a body again while it was still arriving.
+        let is_match = |it: &&Arc<CachedResponse>| {
+            it.key.matches(key, hash) && it.is_for(client) && !it.body.is_broken()
+        };
         let found = set.as_ref()?.iter().find(is_match)?;
         found.record_hit();
         Some(Arc::clone(found))
@@ -90,13 +109,13 @@ impl CacheStore {
     /// Returns the coalescing key of a request. Requests with the same key can share one response,
     /// as far as is known.
     #[must_use]
-    pub fn coalescing_key(&self, key: &CacheKey<'_>, request: &HeaderList) -> u64 {
+    pub fn coalescing_key(&self, key: &CacheKey<'_>, client: &impl CacheClient) -> u64 {
         let hash = key.url_hash(&self.hasher);
         let set = self.set_for_hash(hash).load();
         let newest = set.as_ref().and_then(|set| set.iter().find(|it| it.key.matches(key, hash)));
         key.full_hash(&self.hasher, |hasher: &mut dyn Hasher| {
             if let Some(newest) = newest {
-                newest.vary_key.for_each_value(request, &mut |text| hasher.write(text));
+                newest.audience.hash_client(client, hasher);
             }
         })
     }
@@ -110,6 +129,17 @@ impl CacheStore {
     /// Records whether the response for this coalescing key could not be shared.
     pub fn set_hit_for_pass(&self, coalescing_key: u64, is_hit_for_pass: bool) {
         self.hit_for_pass.set(coalescing_key, is_hit_for_pass);
+    }
+
+    /// Records why the newest response for a key was not stored, or that it was.
+    pub fn set_refusal(&self, key: &CacheKey<'_>, reason: Option<UncacheableReason>) {
+        self.refusals.set(key.full_hash(&self.hasher, |_| {}), reason);
+    }
+
+    /// Returns why the newest response for a key was not stored, if that is still known.
+    #[must_use]
+    pub fn last_refusal(&self, key: &CacheKey<'_>) -> Option<UncacheableReason> {
+        self.refusals.get(key.full_hash(&self.hasher, |_| {}))
     }
 
     /// Returns the size in bytes of the largest cacheable body.
@@ -166,8 +196,9 @@ impl CacheStore {
     fn evict_one(&self) -> Option<()> {
         // Dropped after the lock is released.
         let _evicted = {
-            let mut order = self.lock_queues();
-            let response = order.pop_victim()?;
+            let mut directory = self.lock_directory();
+            let response = directory.queues.pop_victim()?;
+            directory.urls.remove(&response);
             (self.unlink(&response), response)
         };
         Some(())
@@ -179,22 +210,23 @@ impl CacheStore {
         self.invalidations.generation()
     }
 
-    /// Copies the storable parts of a response. `request` holds the client's request headers, and
-    /// `now` is when the response arrived.
+    /// Copies the storable parts of a response. `now` is when the response arrived.
     #[must_use]
     pub fn prepare_entry(
         &self,
         key: &CacheKey<'_>,
         status: StatusCode,
-        (headers, request): (&HeaderList, &HeaderList),
-        freshness: FreshnessRules,
+        (headers, client): (&HeaderList, &impl CacheClient),
+        EntryTerms { freshness, inputs, urls }: EntryTerms,
         now: Instant,
     ) -> PendingCacheEntry {
         let key = StoredKey::new(key, key.url_hash(&self.hasher));
-        PendingCacheEntry::new(key, status, headers, request, freshness, now)
+        let urls = urls.into_iter().map(|url| (self.hasher.hash_one(&url), url)).collect();
+        let audience = Audience::new(headers, inputs, client);
+        PendingCacheEntry::new(key, status, headers, audience, urls, freshness, now)
     }
 
-    /// Stores a response, replacing those that it supersedes. Returns `None` if the URL was
+    /// Stores a response, replacing those that it supersedes. Returns `None` if a URL was
     /// invalidated since the fetch began, or if there is no room.
     pub fn insert(
         &self,
@@ -207,8 +239,9 @@ impl CacheStore {
         let response = Arc::new(entry.into_response(body, reservation));
         // Dropped after the lock is released.
         let _before = {
-            let mut order = self.lock_queues();
-            if self.invalidations.is_invalidated_since(hash, generation) {
+            let mut directory = self.lock_directory();
+            let mut url_hashes = response.urls.iter().map(|(hash, _)| *hash);
+            if url_hashes.any(|hash| self.invalidations.is_invalidated_since(hash, generation)) {
                 return None;
             }
             let place = self.set_for_hash(hash);
@@ -219,16 +252,18 @@ impl CacheStore {
             let (mut variants, mut is_wanted) = (1, false);
             for other in others {
                 let is_beside = other.key.has_same_url(&response.key);
-                let is_same = other.key == response.key && other.vary_key == response.vary_key;
+                let is_same = other.key == response.key && other.audience == response.audience;
                 if is_same || is_beside && variants >= VARIANTS_MAX {
-                    is_wanted |= order.remove(other) && is_same;
+                    directory.urls.remove(other);
+                    is_wanted |= directory.queues.remove(other) && is_same;
                 } else {
                     variants += usize::from(is_beside);
                     set.push(Arc::clone(other));
                 }
             }
             place.store(Some(Arc::new(set)));
-            order.insert(&response, is_wanted);
+            directory.queues.insert(&response, is_wanted);
+            directory.urls.insert(&response);
             before
         };
         Some(response)
@@ -237,34 +272,35 @@ impl CacheStore {
     /// Removes a response if it is still cached.
     pub fn remove(&self, response: &CachedResponse) {
         let _before = {
-            let mut order = self.lock_queues();
-            if !order.contains(response) {
+            let mut directory = self.lock_directory();
+            if !directory.queues.contains(response) {
                 return;
             }
-            order.remove(response);
+            directory.queues.remove(response);
+            directory.urls.remove(response);
             self.unlink(response)
         };
     }
 
     /// Invalidates all responses for a URL, including in-flight fetches (RFC 9111, 4.4). Returns
     /// the number removed.
-    pub fn invalidate(&self, key: &CacheKey<'_>) -> usize {
-        let hash = key.url_hash(&self.hasher);
+    pub fn invalidate(&self, url: &EntryUrl) -> usize {
+        let hash = self.hasher.hash_one(url);
         self.invalidations.invalidate(hash);
-        let set = self.set_for_hash(hash).load_full();
-        let set = set.iter().flat_map(|set| set.iter()).filter(|it| it.key.matches_url(key, hash));
-        set.map(|response| self.remove(response)).count()
+        let found: Vec<_> = self.lock_directory().urls.find(hash).collect();
+        let found = found.iter().filter(|it| it.urls.iter().any(|(_, own)| own == url));
+        found.map(|response| self.remove(response)).count()
     }
 
     /// Removes all matching responses and returns their number. This scans the whole store and is
     /// slow.
     pub fn purge(&self, selectors: &[PurgeSelector]) -> usize {
         self.invalidations.invalidate_all();
+        let matchers: Vec<_> = selectors.iter().map(PurgeSelector::matcher).collect();
         let mut count = 0;
         for place in &self.sets {
             let Some(set) = place.load_full() else { continue };
-            for response in set.iter().filter(|it| selectors.iter().any(|purge| purge.matches(it)))
-            {
+            for response in set.iter().filter(|it| matchers.iter().any(|matches| matches(it))) {
                 self.remove(response);
                 count += 1;
             }
@@ -302,7 +338,7 @@ impl CacheStore {
 
     #[must_use]
     pub fn stats(&self) -> CacheStats {
-        let response_count = self.lock_queues().count();
+        let response_count = self.lock_directory().queues.count();
         CacheStats {
             response_count,
             bytes: self.budget.used_bytes(),
@@ -324,8 +360,8 @@ impl CacheStore {
         &self.sets[hash as usize % self.sets.len()]
     }
 
-    fn lock_queues(&self) -> MutexGuard<'_, EvictionQueues> {
-        self.eviction_queues.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_directory(&self) -> MutexGuard<'_, Directory> {
+        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

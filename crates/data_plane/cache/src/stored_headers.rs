@@ -6,7 +6,7 @@ use bytes::Bytes;
 use header_list::{EncodedHeaders, HeaderList};
 use http::header::{
     ALT_SVC, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, SET_COOKIE,
-    TRANSFER_ENCODING,
+    TRANSFER_ENCODING, VARY,
 };
 use http::{HeaderName, HeaderValue};
 
@@ -54,14 +54,20 @@ impl StoredHeaders {
     }
 
     /// Returns the headers updated with those of a revalidation response (RFC 9111, 3.2).
+    /// `Vary` only grows, because the stored body still depends on the headers that it named.
     pub(crate) fn with_updates(&self, updates: &HeaderList) -> HeaderList {
         let is_news = |name: &HeaderName| {
-            !is_unstorable(name) && !matches!(*name, CONTENT_ENCODING | CONTENT_RANGE)
+            !is_unstorable(name) && !matches!(*name, CONTENT_ENCODING | CONTENT_RANGE | VARY)
         };
         let mut list = self.to_list();
         list.retain(|name, _| !(is_news(name) && updates.contains_key(name)));
-        let updates = updates.iter().filter(|(name, _)| is_news(name));
-        list.extend(updates.map(|(name, value)| (name.clone(), value.clone())));
+        let news = updates.iter().filter(|(name, _)| is_news(name));
+        list.extend(news.map(|(name, value)| (name.clone(), value.clone())));
+        for name in updates.list_elements(VARY) {
+            if !list.list_elements(VARY).any(|known| known.eq_ignore_ascii_case(name)) {
+                list.extend(HeaderValue::from_str(name).ok().map(|name| (VARY, name)));
+            }
+        }
         list
     }
 
@@ -100,6 +106,13 @@ mod tests {
         assert_eq!(fields.to_list(), headers(&kept));
         let twice = headers(&[("link", "a"), ("link", "b")]);
         assert_eq!(StoredHeaders::new(&twice, &[]).to_list(), twice);
+    }
+
+    #[test]
+    fn revalidation_only_adds_to_vary() {
+        let fields = StoredHeaders::new(&headers(&[("vary", "Cookie, Origin")]), &[]);
+        let updated = fields.with_updates(&headers(&[("vary", "origin, Accept")]));
+        assert_eq!(updated, headers(&[("vary", "Cookie, Origin"), ("vary", "Accept")]));
     }
 
     #[test]

@@ -54,14 +54,24 @@ pub(crate) fn is_matchable(headers: &HeaderList) -> bool {
     })
 }
 
-/// Returns `true` if the request has an underscore alias of a header in `Vary`, such as
-/// `Accept_Encoding`, which some upstreams treat as the same header.
+/// Returns the headers in a response's `Vary`, or `None` if requests cannot be matched against it.
 #[must_use]
-pub fn has_underscore_alias(response: &HeaderList, request: &HeaderList) -> bool {
-    let aliases = request.keys().map(HeaderName::as_str).filter(|name| name.contains('_'));
-    aliases
-        .map(|name| name.replace('_', "-"))
-        .any(|plain| header_names(response).any(|name| name.eq_ignore_ascii_case(plain.as_bytes())))
+pub fn vary_names(response: &HeaderList) -> Option<Vec<HeaderName>> {
+    let names = header_names(response).filter_map(|name| HeaderName::from_bytes(name).ok());
+    is_matchable(response).then(|| names.collect())
+}
+
+/// Returns `true` if the request has another spelling of a header, such as `Accept_Encoding`, which
+/// some upstreams treat as the same header.
+#[must_use]
+pub fn has_alias(request: &HeaderList, name: &HeaderName) -> bool {
+    let is_alias = |other: &HeaderName| hyphenated(other.as_str()).eq(hyphenated(name.as_str()));
+    request.keys().any(|other| other != name && is_alias(other))
+}
+
+/// Returns a header's name with hyphens for all that CGI servers may turn into an underscore.
+pub fn hyphenated(name: &str) -> impl Iterator<Item = char> {
+    name.chars().map(|it| if it.is_ascii_alphanumeric() { it } else { '-' })
 }
 
 fn header_names(headers: &HeaderList) -> impl Iterator<Item = &[u8]> {
@@ -99,6 +109,12 @@ impl VaryKey {
     pub(crate) fn matches(&self, request: &HeaderList) -> bool {
         self.headers.iter().all(|selected| selected.matches(request))
             && self.coding_constraint.matches(request)
+    }
+
+    /// Returns `true` if the request has an alias of a header that selects this variant.
+    #[cold]
+    pub(crate) fn is_aliased_in(&self, request: &HeaderList) -> bool {
+        self.headers.iter().any(|selected| has_alias(request, &selected.name))
     }
 
     /// Passes to `visit` the values that other requests must share with this one to get the same

@@ -114,6 +114,7 @@ impl ClientConnectionInfo {
             loop_count,
             own_proxies: self.own_proxies.clone(),
             is_client_unknown: self.is_client_unknown,
+            pinned_upstreams: self.pinned_upstreams.clone(),
             ..Self::new(self.peer, self.local, entry_point, self.tls.clone())
         }
     }
@@ -129,6 +130,7 @@ impl ClientConnectionInfo {
             is_client_unknown: self.is_client_unknown,
             own_proxies: self.own_proxies.clone(),
             loop_count: self.loop_count.clone(),
+            pinned_upstreams: self.pinned_upstreams.clone(),
             ..Self::new(peer, self.local, entry_point, self.tls.clone())
         }
     }

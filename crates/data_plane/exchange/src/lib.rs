@@ -10,6 +10,7 @@
 //! - Messages: `request.rs`, `response.rs`, `body.rs`
 //! - Errors: `ProxyError` in `failure.rs` is the only place that maps an error to a status
 //! - Rules for middlewares that change bodies: `derived_etags.rs`, `range_guard.rs`
+//! - What a step must tell a cache: `cache_notes.rs`
 //! - Building middlewares: `MiddlewareFactory` in `middleware_factory.rs`
 //! - Reloading users files and error pages: `reloadable.rs`,
 //!   `crates/control_plane/control/src/middleware_file_reload.rs`
@@ -28,6 +29,7 @@ mod address_lists;
 mod bandwidth;
 mod body;
 pub mod body_limit;
+mod cache_notes;
 pub mod cgi;
 mod client_ip_parsing;
 mod connection;
@@ -63,6 +65,10 @@ pub use self::acme_challenges::AcmeHttpChallenges;
 pub use self::address_lists::{AddressList, AddressLists, SortedRanges, SourceEntries};
 pub use self::bandwidth::{BandwidthBuckets, ByteBucket, ByteGrant};
 pub use self::body::{Body, BodyError, BodyFrame, BodyStream, BufferOutcome};
+pub use self::cache_notes::{
+    CacheNotes, CacheTraits, ClientInput, Dependency, FetchLog, FetchLogPosition, InputEffect,
+    OriginResponse, RequestArrival, RequestUrl,
+};
 pub use self::cgi::CgiScript;
 pub use self::client_ip_parsing::{parse_address, parse_ignoring_port};
 pub use self::connection::{ClientAuthState, ClientConnectionInfo, OwnProxies, TlsInfo};
@@ -122,6 +128,8 @@ pub struct Exchange {
     /// The number of guards that the request has reached. A cache compares it between its phases.
     /// Leaving the side that the cache expected also counts.
     pub guard_count: u32,
+    /// What the steps before and behind a cache tell it.
+    pub cache_notes: CacheNotes,
     /// Lets middlewares send subrequests to other services.
     pub subrequest_client: Rc<dyn SubrequestClient>,
     /// When the request's head was complete.

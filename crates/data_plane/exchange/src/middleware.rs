@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::{BandwidthBuckets, Exchange, Preview, Request, Response};
+use crate::{BandwidthBuckets, CacheTraits, Dependency, Exchange, Preview, Request, Response};
 
 /// A boxed future that is not `Send`.
 pub type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -183,6 +183,10 @@ pub trait ResponseCache {
 
     /// Returns `true` if the service that responds depends on the client.
     fn has_sides(&self) -> bool;
+
+    /// Describes how the dependencies of later steps limit storage, for `ferrovia explain`. Returns
+    /// clauses like those of a [`Preview`].
+    fn describe_dependencies(&self, dependencies: &[Dependency]) -> Vec<String>;
 }
 
 /// A limit shared across nodes. Each node has the full limit and deducts what the others allowed.
@@ -217,6 +221,7 @@ pub enum Stage {
         phases: MiddlewarePhases,
         is_guard: bool,
         checks_address: bool,
+        cache_traits: CacheTraits,
         middleware: Arc<dyn Middleware>,
     },
     Async {
@@ -225,6 +230,7 @@ pub enum Stage {
         phases: MiddlewarePhases,
         is_guard: bool,
         checks_address: bool,
+        cache_traits: CacheTraits,
         middleware: Arc<dyn AsyncMiddleware>,
     },
 }
@@ -240,6 +246,7 @@ impl Stage {
             phases,
             is_guard: false,
             checks_address: false,
+            cache_traits: CacheTraits::default(),
             middleware: Arc::new(middleware),
         }
     }
@@ -253,6 +260,7 @@ impl Stage {
             phases,
             is_guard: false,
             checks_address: false,
+            cache_traits: CacheTraits::default(),
             middleware: Arc::new(middleware),
         }
     }
@@ -338,6 +346,25 @@ impl Stage {
     pub(crate) fn with_address_check(mut self, value: bool) -> Self {
         let (Self::Sync { checks_address, .. } | Self::Async { checks_address, .. }) = &mut self;
         *checks_address = value;
+        self
+    }
+
+    /// Returns the middleware as a cache, if it is one.
+    pub fn as_cache(&self) -> Option<&dyn ResponseCache> {
+        match self {
+            Self::Sync { .. } => None,
+            Self::Async { middleware, .. } => middleware.as_cache(),
+        }
+    }
+
+    pub fn cache_traits(&self) -> &CacheTraits {
+        let (Self::Sync { cache_traits, .. } | Self::Async { cache_traits, .. }) = self;
+        cache_traits
+    }
+
+    pub(crate) fn with_cache_traits(mut self, value: CacheTraits) -> Self {
+        let (Self::Sync { cache_traits, .. } | Self::Async { cache_traits, .. }) = &mut self;
+        *cache_traits = value;
         self
     }
 

@@ -310,6 +310,12 @@ impl BuiltMiddleware {
         self.map_stages(move |stage| stage.with_address_check(checks_address))
     }
 
+    /// Sets what caches need to know about the stages.
+    #[must_use]
+    pub fn with_cache_traits(self, traits: crate::CacheTraits) -> Self {
+        self.map_stages(move |stage| stage.with_cache_traits(traits))
+    }
+
     fn map_stages(self, map: impl Fn(Stage) -> Stage + Send + Sync + 'static) -> Self {
         match self {
             Self::Stage(stage) => Self::Stage(map(stage)),

@@ -93,6 +93,8 @@ pub struct RequestExtensions {
     pub connection_headers: HeaderList,
     /// An extra cache key component: data that was removed from the request, or its side.
     pub cache_variant: Option<Bytes>,
+    /// Whether an `nginx` service has named the client's certificate in a header or variable.
+    pub names_certificate: bool,
     /// See [`Request::share_state`].
     pub shared_states: Vec<Rc<dyn Any>>,
     /// The target that rules match, if the entry point resolves paths for routing but forwards the

@@ -1,6 +1,7 @@
 //! The HTTP cache, as seen by clients, upstreams and operators.
 
 mod guards;
+mod other_steps;
 mod sides;
 
 use std::thread;

@@ -50,6 +50,7 @@ pub(crate) fn exchange(method: &str, url: &str) -> Exchange {
         failure: None,
         retry_budget: None,
         guard_count: 0,
+        cache_notes: Default::default(),
         subrequest_client: Rc::new(FakeUpstreams::default()),
         started_at: Instant::now(),
         record: Box::default(),

@@ -1,7 +1,9 @@
 //! `rewriteLocation`: fixes redirects from upstreams that do not know their public URL.
 
 use config::dynamic::{LocationRewriteRule, RewriteLocation as Settings};
-use exchange::{Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState};
+use exchange::{
+    Exchange, InputEffect, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState,
+};
 use go_compat::go_regex::GoRegex;
 use http::header::{HeaderValue, LOCATION};
 
@@ -83,6 +85,11 @@ impl Middleware for RewriteLocation {
             return MiddlewareFlow::Continue;
         };
         let location = location.to_owned();
+        if let Some(log) = &mut exchange.cache_notes.fetch_log {
+            for rule in &self.rules {
+                rule.replacement.report_inputs(log, &InputEffect::Response);
+            }
+        }
         let came = state.as_mut().and_then(|state| state.downcast_mut());
         let new = with_original_request(exchange, came, |exchange| {
             self.rules.iter().find_map(|rule| rule.apply(&location, exchange))

@@ -100,6 +100,7 @@ pub(crate) fn exchange(
         failure: None,
         retry_budget: None,
         guard_count: 0,
+        cache_notes: Default::default(),
         subrequest_client: Rc::new(upstreams),
         started_at: Instant::now(),
         record: Box::default(),

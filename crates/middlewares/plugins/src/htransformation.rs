@@ -3,7 +3,8 @@
 use config::dynamic::{self as settings, HeaderTransformRule};
 use exchange::header_names::{canonical_case, parse_name, parse_value};
 use exchange::{
-    Authority, Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Request, StageState,
+    Authority, ClientInput, Exchange, FetchLog, InputEffect, Middleware, MiddlewareFlow,
+    MiddlewarePhases, Preview, Request, StageState,
 };
 use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use header_list::HeaderList;
@@ -80,6 +81,31 @@ impl Rule {
             other => return Err(format!("invalid rule type {other:?}")),
         };
         Ok(Self { change, applies_to_response: rule.set_on_response })
+    }
+
+    /// Tells a cache which request headers the rule copies to others.
+    #[cold]
+    fn report_inputs(&self, log: &mut FetchLog) {
+        let effect = |name: &HeaderName| match self.applies_to_response {
+            true => InputEffect::Response,
+            false => InputEffect::RequestHeader(name.clone()),
+        };
+        match &self.change {
+            Change::Join { name, parts, .. } => {
+                let fields = parts.iter().filter_map(|part| match part {
+                    Part::Field(field) => Some(field),
+                    Part::Text(_) => None,
+                });
+                for source in fields.chain([name]) {
+                    log.record(ClientInput::Header(source.clone()), effect(name));
+                }
+            }
+            // A regex selects the source.
+            Change::Rename { new_name, .. } if !self.applies_to_response => {
+                log.record(ClientInput::Unknown, effect(new_name));
+            }
+            _ => {}
+        }
     }
 
     fn apply(&self, request: &mut Request, response: Option<&mut HeaderList>) {
@@ -174,6 +200,9 @@ fn set_request_header(request: &mut Request, name: &HeaderName, value: HeaderVal
 
 impl Middleware for Htransformation {
     fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> MiddlewareFlow {
+        if let Some(log) = &mut exchange.cache_notes.fetch_log {
+            self.rules.iter().for_each(|rule| rule.report_inputs(log));
+        }
         for rule in self.rules.iter().filter(|rule| !rule.applies_to_response) {
             rule.apply(&mut exchange.request, None);
         }

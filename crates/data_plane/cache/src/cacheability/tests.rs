@@ -86,7 +86,8 @@ fn response_without_freshness_or_validator_is_not_stored() {
 fn status_ttl_replaces_only_heuristic_freshness() {
     let judge = |status: u16, seconds: u64, line: (&'static str, &str), has_cookies: bool| {
         let policy = CachePolicy { ttl_for_status: Some(Duration::from_secs(seconds)), ..policy() };
-        let circumstances = RequestPrivacyFlags { is_user_specific: false, has_cookies };
+        let circumstances =
+            RequestPrivacyFlags { is_user_specific: false, is_identified: false, has_cookies };
         let status = StatusCode::from_u16(status).expect("a status");
         let terms =
             Cacheability::evaluate(status, &headers(&[line]), circumstances, &policy, now());
@@ -117,7 +118,11 @@ fn private_and_user_specific_responses_are_not_stored() {
     check(200, &[("cache-control", "max-age=9"), ("vary", "a, *")], Err(UncacheableReason::Vary));
     check(206, &[("cache-control", "max-age=9")], Err(UncacheableReason::Status));
     let personal = |directives: &str| {
-        let circumstances = RequestPrivacyFlags { is_user_specific: true, has_cookies: false };
+        let circumstances = RequestPrivacyFlags {
+            is_user_specific: true,
+            is_identified: false,
+            has_cookies: false,
+        };
         let headers = headers(&[("cache-control", directives)]);
         Cacheability::evaluate(StatusCode::OK, &headers, circumstances, &policy(), now()).err()
     };
@@ -137,10 +142,12 @@ fn possibly_user_specific_responses_are_never_served_stale() {
         let terms = Cacheability::evaluate(StatusCode::OK, &headers, circumstances, &policy, now());
         terms.map(|terms| terms.stale_while_revalidate.max(terms.stale_if_error).as_secs())
     };
-    let personal = RequestPrivacyFlags { is_user_specific: true, has_cookies: false };
+    let personal =
+        RequestPrivacyFlags { is_user_specific: true, is_identified: false, has_cookies: false };
     assert_eq!(windows("s-maxage=9, stale-if-error=9", personal), Ok(0));
     assert_eq!(windows("max-age=9, public", personal), Ok(60));
-    let with_cookies = RequestPrivacyFlags { is_user_specific: false, has_cookies: true };
+    let with_cookies =
+        RequestPrivacyFlags { is_user_specific: false, is_identified: false, has_cookies: true };
     assert_eq!(windows("max-age=0", with_cookies), Ok(0));
     assert_eq!(windows("max-age=9", with_cookies), Ok(60));
     assert_eq!(windows("max-age=0", RequestPrivacyFlags::default()), Ok(60));
@@ -161,7 +168,8 @@ fn zero_or_past_x_accel_expires_prevents_storing() {
 
 #[test]
 fn requests_with_cookies_get_no_heuristic_or_default_ttl() {
-    let circumstances = RequestPrivacyFlags { is_user_specific: false, has_cookies: true };
+    let circumstances =
+        RequestPrivacyFlags { is_user_specific: false, is_identified: false, has_cookies: true };
     let policy = CachePolicy { ttl_default: Duration::from_secs(9), ..policy() };
     let judge = |circumstances| {
         let modified = headers(&[("last-modified", "Sun, 06 Nov 1994 08:32:57 GMT")]);
@@ -238,7 +246,7 @@ proptest! {
         if sets_cookie {
             headers.append("set-cookie", HeaderValue::from_static("a=b"));
         }
-        let circumstances = RequestPrivacyFlags { is_user_specific: is_personal, has_cookies: false };
+        let circumstances = RequestPrivacyFlags { is_user_specific: is_personal, is_identified: false, has_cookies: false };
         let status = StatusCode::from_u16(status).expect("a status");
         let found = Cacheability::evaluate(status, &headers, circumstances, &policy(), now());
         let has = |word: &str| directives.split(", ").any(|directive| directive.starts_with(word));

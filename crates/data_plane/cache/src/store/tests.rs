@@ -3,6 +3,19 @@ use std::time::Duration;
 use super::*;
 use crate::key::ForwardedKeyParts;
 use crate::testing::headers;
+use crate::{FreshnessRules, UrlRole};
+
+fn url(target: &str) -> EntryUrl {
+    EntryUrl::new(UrlRole::Page, "a.org", "", target)
+}
+
+fn terms(key: &CacheKey<'_>) -> EntryTerms {
+    let freshness =
+        FreshnessRules { lifetime: Duration::from_secs(60), ..FreshnessRules::default() };
+    let targets = [key.target, key.public_path].into_iter().filter(|it| !it.is_empty());
+    let urls = targets.map(|it| url(&String::from_utf8_lossy(it))).collect();
+    EntryTerms { freshness, inputs: Vec::new(), urls }
+}
 
 fn key(target: &str) -> CacheKey<'_> {
     CacheKey { host: b"a.org", target: target.as_bytes(), ..CacheKey::default() }
@@ -15,8 +28,8 @@ fn put_for(
     request: &HeaderList,
     body: &str,
 ) {
-    let terms = FreshnessRules { lifetime: Duration::from_secs(60), ..FreshnessRules::default() };
-    let draft = store.prepare_entry(&key, StatusCode::OK, (fields, request), terms, Instant::now());
+    let draft =
+        store.prepare_entry(&key, StatusCode::OK, (fields, request), terms(&key), Instant::now());
     let body = store.allocate_chunk(body.as_bytes()).expect("room");
     store.insert(draft, Arc::new(CachedBody::from_bytes(body)), store.generation()).expect("room");
 }
@@ -70,7 +83,7 @@ fn entries_are_keyed_by_router_scheme_and_vary() {
     assert_eq!(question(1, "a"), question(1, "a"));
     assert_ne!(question(1, "a"), question(1, "b"));
     assert_ne!(question(1, "a"), question(2, "a"));
-    assert_eq!(store.invalidate(&key("/")), 3);
+    assert_eq!(store.invalidate(&url("/")), 3);
 }
 
 #[test]
@@ -118,9 +131,9 @@ fn in_flight_responses_count_toward_memory_limit() {
 fn response_fetched_before_invalidation_is_not_stored() {
     let store = CacheStore::new(1 << 20);
     let (asked, nothing) = (store.generation(), HeaderList::new());
-    store.invalidate(&key("/a"));
+    store.invalidate(&url("/a"));
     let put = |target, asked| {
-        let terms = FreshnessRules::default();
+        let terms = terms(&key(target));
         let fields = (&nothing, &nothing);
         let draft =
             store.prepare_entry(&key(target), StatusCode::OK, fields, terms, Instant::now());
@@ -137,8 +150,7 @@ fn responses_are_purged_by_url_prefix_and_tag() {
     let tagged = |tags| headers(&[("surrogate-key", tags)]);
     put_for(&store, key("/a?b"), &tagged("one two"), &nothing, "");
     put_for(&store, key("/a/c"), &tagged("twofold, three"), &nothing, "");
-    let forwarded = ForwardedKeyParts { stripped_prefix: b"/app", ..ForwardedKeyParts::default() };
-    put_for(&store, CacheKey { forwarded, ..key("/d") }, &nothing, &nothing, "");
+    put_for(&store, CacheKey { public_path: b"/app/d", ..key("/d") }, &nothing, &nothing, "");
     let check = |wanted: PurgeSelector, expected| {
         let other = CacheStore::new(1 << 20);
         assert_eq!(other.purge(std::slice::from_ref(&wanted)), 0);

@@ -2,6 +2,7 @@
 //! the state in [`state`].
 
 mod access;
+mod client_inputs;
 mod direct_pass;
 mod error_pages;
 mod files;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 use exchange::{
-    Authority, Body, BufferOutcome, CgiScript, ProxyError, Request, RequestTarget, body_limit,
+    Authority, Body, BufferOutcome, CgiScript, InputEffect, ProxyError, Request, RequestTarget,
+    body_limit,
 };
 use header_list::HeaderList;
 use http::header::{HOST, UPGRADE};
@@ -50,8 +51,10 @@ impl<'a> Run<'a> {
         }
         let mut request = self.build_upstream_request(pass, upstream, uri)?;
         if host.may_cache(upstream.service_index) {
-            request.extensions.get_or_insert_default().cache_variant =
-                Some(self.cache_variant(settings));
+            let extensions = request.extensions.get_or_insert_default();
+            extensions.cache_variant = Some(self.cache_variant(settings));
+            extensions.names_certificate |=
+                self.state.inputs.as_ref().is_some_and(|inputs| inputs.passes_certificate);
         }
         self.abort_if_failed()?;
         let original = &mut self.exchange.request;
@@ -89,8 +92,10 @@ impl<'a> Run<'a> {
     fn choose_upstream(&mut self, pass: &Pass) -> Option<(&'a Upstream, Bytes)> {
         let upstreams = &self.block().upstreams;
         let conditions = &self.settings().upstream[pass.protocol as usize].cache_conditions;
+        self.settle_inputs();
         let skips_cache = upstreams.iter().any(|it| it.uses_cache)
             && conditions.iter().flat_map(|it| it.iter()).any(|it| self.evaluate_bool(it));
+        self.discard_inputs();
         self.state.current.cache_status = skips_cache.then(|| HeaderValue::from_static("BYPASS"));
         let mut usable =
             upstreams.iter().enumerate().filter(|(_, it)| !(skips_cache && it.uses_cache));
@@ -181,14 +186,17 @@ impl<'a> Run<'a> {
 
     /// Returns the client's scheme, host and target, and `*_cache_key`.
     fn cache_variant(&mut self, settings: &UpstreamSettings) -> Bytes {
-        self.build_bytes(|run, out| {
+        self.settle_inputs();
+        let variant = self.build_bytes(|run, out| {
             for variable in [Variable::Scheme, Variable::HttpHost, Variable::RequestUri] {
                 run.write_variable(&variable, out);
                 out.put_u8(b'\n');
             }
             run.write_template(&settings.cache_key, out);
             out.put_u8(b'\n');
-        })
+        });
+        self.discard_inputs();
+        variant
     }
 
     /// Applies `proxy_set_header` and `proxy_method`. The caller has removed the replaced headers.
@@ -199,8 +207,10 @@ impl<'a> Run<'a> {
         request: &mut Request,
     ) -> Flow {
         let mut host = None;
+        self.settle_inputs();
         for (name, value) in settings.headers.iter() {
             let value = self.evaluate_header(value);
+            self.report_inputs(|| InputEffect::RequestHeader(name.clone()));
             if name == UPGRADE {
                 let is_passed = !value.is_empty() && !self.is_subrequest();
                 request.upgrade = self.exchange.request.upgrade.clone().filter(|_| is_passed);
@@ -266,8 +276,14 @@ impl<'a> Run<'a> {
     fn build_cgi_script(&mut self, settings: &UpstreamSettings) -> Flow<CgiScript> {
         let (mut params, mut name) =
             (Vec::with_capacity(settings.params.iter().len() + 1), String::new());
+        self.settle_inputs();
         for param in settings.params.iter() {
             let value = self.evaluate(&param.value);
+            self.report_inputs(|| match (&param.overridden_header, &*param.name) {
+                (Some(header), _) => InputEffect::RequestHeader(header.clone()),
+                (None, "SCRIPT_FILENAME") => InputEffect::Response,
+                (None, _) => InputEffect::Upstream,
+            });
             if &*param.name == "SCRIPT_FILENAME" {
                 let is_parent = |name: &&[u8]| *name == b"..";
                 let written =

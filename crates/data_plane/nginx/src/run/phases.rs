@@ -114,6 +114,7 @@ impl Run<'_> {
     pub(super) async fn run_to_completion(&mut self, first: Jump, host: &mut impl Host) {
         self.follow_internal_redirects(first, host).await;
         self.add_headers();
+        self.settle_inputs();
         if self.state.has_failed {
             host.trace(format_args!("a regex, a variable or a subrequest exceeds its limit"));
             return self.abort(StatusCode::INTERNAL_SERVER_ERROR);

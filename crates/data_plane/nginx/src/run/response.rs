@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes};
-use exchange::{Body, Exchange};
+use exchange::{Body, Exchange, InputEffect};
 use header_list::HeaderList;
 use http::header::{CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, ETAG, EXPIRES, LAST_MODIFIED};
-use http::{HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::request_variables::put_display;
 use super::state::Run;
@@ -68,7 +68,11 @@ impl Run<'_> {
         let settings = self.settings();
         let status = self.exchange.response.status.as_u16();
         let is_success = matches!(status, 200 | 201 | 204 | 206 | 301..=304 | 307 | 308);
-        self.edit_headers(&settings.response_edits, |it| &mut it.response.headers);
+        self.edit_headers(
+            &settings.response_edits,
+            |it| &mut it.response.headers,
+            |_| InputEffect::Response,
+        );
         if is_success && let Some((expires, cache_control)) = self.expiry_headers() {
             self.exchange.response.headers.insert(EXPIRES, escape_header_value(expires));
             self.exchange
@@ -132,15 +136,21 @@ impl Run<'_> {
     }
 
     pub(super) fn edit_request_headers(&mut self) {
-        self.edit_headers(&self.settings().request_edits, |it| &mut it.request.headers);
+        self.edit_headers(
+            &self.settings().request_edits,
+            |it| &mut it.request.headers,
+            |name| InputEffect::RequestHeader(name.clone()),
+        );
     }
 
     fn edit_headers(
         &mut self,
         edits: &[Arc<HeaderEdit>],
         select: fn(&mut Exchange) -> &mut HeaderList,
+        effect: fn(&HeaderName) -> InputEffect,
     ) {
         for edit in edits {
+            self.settle_inputs();
             let status = self.exchange.response.status;
             let media_type = select(self.exchange).get(CONTENT_TYPE);
             let has_type =
@@ -151,7 +161,9 @@ impl Run<'_> {
                 continue;
             }
             for (name, value) in &edit.headers {
-                let (value, headers) = (self.evaluate_header(value), select(self.exchange));
+                let value = self.evaluate_header(value);
+                self.report_inputs(|| effect(name));
+                let headers = select(self.exchange);
                 match name.as_str().strip_suffix('*') {
                     Some(prefix) if value.is_empty() => {
                         headers.retain(|it, _| !it.as_str().starts_with(prefix))

@@ -27,14 +27,16 @@ impl Run<'_> {
         for entry in &self.block().rewrite_steps {
             let mut steps = std::slice::from_ref(entry);
             if let (line, Step::If { condition, is_negated, block }) = entry {
+                let inner = &self.server.blocks[*block];
+                self.settle_inputs();
                 let holds =
                     self.evaluate_condition(condition, &progress, host).await != *is_negated;
+                self.take_condition_inputs(inner);
                 self.abort_if_failed()?;
                 host.trace(format_args!("line {line}: the condition is {holds}"));
                 if !holds {
                     continue;
                 }
-                let inner = &self.server.blocks[*block];
                 self.state.access_blocks.extend(inner.has_address_rules.then_some(*block));
                 if !is_server || inner.settings.is_denied || inner.path_snippet.is_some() {
                     self.state.current.expects_upstream |= self.block().pass.is_some();
@@ -86,8 +88,10 @@ impl Run<'_> {
     ) -> Flow {
         match step {
             Step::Set(variable, value) => {
+                self.settle_inputs();
                 let value = self.evaluate_operand(value, progress);
                 self.set_variable(*variable, value);
+                self.discard_inputs();
             }
             Step::SetArgs(value) => {
                 self.state.current.args = self.evaluate_operand(value, progress);

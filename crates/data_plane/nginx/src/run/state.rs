@@ -8,6 +8,7 @@ use exchange::{Body, Exchange};
 use header_list::HeaderList;
 use http::{HeaderValue, Method, StatusCode};
 
+use super::client_inputs::InputTracker;
 use crate::pattern::Groups;
 use crate::settings::Settings;
 use crate::tree::{Block, BlockId, PatternId, Server};
@@ -42,6 +43,7 @@ pub(super) struct State {
     pub(super) variable_depth: u8,
     /// A limit was exceeded, so values may be wrong. Nothing is forwarded, and the client gets 500.
     pub(super) has_failed: bool,
+    pub(super) inputs: Option<Box<InputTracker>>,
 }
 
 /// What each subrequest has for itself.
@@ -157,6 +159,7 @@ impl State {
             subrequest_count: 0,
             variable_depth: 0,
             has_failed: false,
+            inputs: InputTracker::if_needed(exchange),
         }
     }
 }
@@ -193,6 +196,9 @@ impl<'a> Run<'a> {
     pub(super) fn set_variable(&mut self, variable: usize, value: Bytes) {
         self.state.variables.resize(self.server.variables.len(), None);
         self.state.variables[variable] = Some(value);
+        if let Some(tracker) = &mut self.state.inputs {
+            tracker.on_set(variable);
+        }
     }
 
     /// Tests a regex without setting captures.

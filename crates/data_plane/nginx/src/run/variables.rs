@@ -33,6 +33,10 @@ impl Run<'_> {
     pub(super) fn evaluate_header(&mut self, template: &HeaderTemplate) -> HeaderValue {
         match template {
             HeaderTemplate::Constant(value) => value.clone(),
+            // The shortcut below notes no inputs.
+            HeaderTemplate::Dynamic(template) if self.state.inputs.is_some() => {
+                escape_header_value(self.evaluate(template))
+            }
             HeaderTemplate::Dynamic(template) => forwarded_value(template, self.exchange)
                 .unwrap_or_else(|| escape_header_value(self.evaluate(template))),
         }
@@ -63,6 +67,9 @@ impl Run<'_> {
     }
 
     pub(super) fn write_variable(&mut self, variable: &Variable, out: &mut BytesMut) {
+        if let Some(tracker) = &mut self.state.inputs {
+            tracker.on_read(variable);
+        }
         let (request, connection) = (&self.exchange.request, &self.exchange.connection);
         let current = &self.state.current;
         match variable {

@@ -98,6 +98,7 @@ fn spawn_request(
         original.record.interest.is_some() && original.record.enabled_observers.metrics;
     let record = worker.observers.begin_subrequest_record(&request, is_observed);
     let mut exchange = new_exchange(worker, &original.connection, request, record);
+    exchange.cache_notes.arrival.clone_from(&original.cache_notes.arrival);
     let branch = original.record.trace.as_ref().map(|trace| trace.parent_span());
     join_trace(worker, &mut exchange, branch.as_ref(), !is_observed);
     let worker = Rc::clone(worker);
@@ -142,6 +143,7 @@ async fn run(
             if let RouteHop::Route(route) = hop {
                 spans::enter_router(&mut exchange.record, route, 0);
             }
+            exchange.cache_notes.begin_fetch();
             driver.chain.resume_at(hop, index, state);
             if let Some(ChainStage { stage, .. }) = driver.chain.stages.first() {
                 spans::enter_middleware(&mut exchange.record, 0, stage);

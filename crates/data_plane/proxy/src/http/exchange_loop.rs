@@ -80,6 +80,9 @@ pub(crate) async fn run(
     if snapshot.needs_original_path {
         record_original_path(&mut exchange.request);
     }
+    if route.has_later_cache {
+        exchange.cache_notes.record_arrival(&exchange.request);
+    }
     visits::sample_request(worker, route, exchange);
     if !try_admit_request(worker, client.timer(), route, exchange)
         && !Box::pin(admit_request(worker, client.timer(), route, exchange)).await
@@ -123,6 +126,7 @@ pub(crate) fn new_exchange(
         failure: None,
         retry_budget: None,
         guard_count: 0,
+        cache_notes: Default::default(),
         subrequest_client: worker.subrequest_client(),
         started_at: worker.clock.now(),
         record,
@@ -212,6 +216,9 @@ impl<'s> ExchangeDriver<'s> {
             } else {
                 self.run_request_phases(exchange).await;
             }
+            if exchange.cache_notes.fetch_log.is_some() {
+                self.report_to_caches(exchange);
+            }
             if exchange.record.visit.is_some() {
                 visits::record_attempt(exchange, self.responder());
             }
@@ -273,6 +280,7 @@ impl<'s> ExchangeDriver<'s> {
                 client.apply_timeouts(&self.worker.clock, timeouts);
             }
         }
+        exchange.cache_notes.record_hop(hop.stages());
         self.chain.enter_hop(hop);
     }
 
@@ -285,6 +293,9 @@ impl<'s> ExchangeDriver<'s> {
                     &mut self.chain.stages[self.passed_stage_count];
                 spans::enter_middleware(&mut exchange.record, self.passed_stage_count, stage);
                 exchange.guard_count += u32::from(stage.is_guard());
+                if let Some(log) = &mut exchange.cache_notes.fetch_log {
+                    log.watch_headers(&exchange.request.headers, Some(stage));
+                }
                 let flow = match &**stage {
                     stage if exchange.connection.is_client_unknown && stage.checks_address() => {
                         exchange.record.record_dependency_failure();
@@ -321,6 +332,9 @@ impl<'s> ExchangeDriver<'s> {
                     return self.store_middleware_response(stage, *response, exchange);
                 }
                 self.passed_stage_count += 1;
+            }
+            if let Some(log) = &mut exchange.cache_notes.fetch_log {
+                log.watch_headers(&exchange.request.headers, None);
             }
             let entered = match self.next_action(exchange) {
                 Action::Enter(hop) => {

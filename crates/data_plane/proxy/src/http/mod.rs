@@ -7,6 +7,7 @@
 pub(crate) mod admission;
 mod background_requests;
 pub(crate) mod bandwidth;
+mod cache_reports;
 mod cache_sides;
 pub(crate) mod chain;
 pub(crate) mod client_address;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ::exchange::{
-    Body, BodyError, BufferOutcome, Exchange, FileKind, LocalFuture, MiddlewareFlow,
-    MiddlewarePhases, ProxyError, Request, Response, ServiceHandle, Stage, StageState,
+    Body, BodyError, BufferOutcome, ClientInput, Exchange, FileKind, InputEffect, LocalFuture,
+    MiddlewareFlow, MiddlewarePhases, ProxyError, Request, Response, ServiceHandle, Stage,
+    StageState,
 };
 use http::StatusCode;
 use nginx::{Host, PageBuffer, PassPurpose, PendingResponse};
@@ -32,7 +33,9 @@ impl<'s> ExchangeDriver<'s> {
     /// Forwards directly if neither the location nor its upstream has anything to run.
     pub(super) async fn serve_nginx(&mut self, service: &'s NginxService, exchange: &mut Exchange) {
         let mut pending = None;
-        if let Some(location) = service.server.direct_location(&exchange.request)
+        // Only the interpreter tells a cache what the block reads from the client.
+        if exchange.cache_notes.fetch_log.is_none()
+            && let Some(location) = service.server.direct_location(&exchange.request)
             && let upstream = &service.upstreams[location.upstream_index()]
             && let Some(balancer) = upstream.load_balancer()
             && upstream.stages.is_empty()
@@ -80,9 +83,17 @@ impl<'s> ExchangeDriver<'s> {
                 check: None,
             };
             let (server, clock) = (&service.server, SystemTime::now);
+            let earlier_count =
+                exchange.cache_notes.fetch_log.as_ref().map(|it| it.responses.len());
             match pending {
                 Some(pending) => server.resume(pending, exchange, &mut host, clock).await,
                 None => server.serve(exchange, &mut host, clock).await,
+            }
+            // The block has responded without an upstream.
+            if let Some(log) = &mut exchange.cache_notes.fetch_log
+                && earlier_count == Some(log.responses.len())
+            {
+                log.record_response(&exchange.request, &mut exchange.response);
             }
             host.run_response_phases(exchange).await;
         })
@@ -231,6 +242,10 @@ impl Host for NginxHost<'_> {
         let call = exchange.subrequest_client.call(&handle, &exchange.connection, request);
         let result = self.downstream.cancel_on_disconnect(call).await.flatten();
         exchange.response = result.unwrap_or_else(|failure| record_failure(exchange, failure));
+        // A page is no less private than the parts that it includes.
+        if let Some(log) = &mut exchange.cache_notes.fetch_log {
+            log.record_response(&exchange.request, &mut exchange.response);
+        }
     }
 
     async fn run_middleware(
@@ -264,6 +279,8 @@ impl Host for NginxHost<'_> {
                 self.downstream.limit_bandwidth(buckets, &mut exchange.request.body);
             }
             if let Some(response) = flow_to_response(flow, stage, exchange) {
+                // A limit denies one client only.
+                exchange.record_dependency(ClientInput::Unknown, InputEffect::Response);
                 return Some(response);
             }
             self.entered_stages.push((stage, state));

@@ -3,7 +3,8 @@
 //! A cache stores no response whose request has reached a later guard. A reload can send a cached
 //! URL through a guard, so each layout of routers, services and guards gets its own partition.
 //! The same holds for sides, such as production and staging. Any other cache keeps its responses
-//! until it leads to other services.
+//! until it leads to other services, or until later middlewares edit messages in another way: a 304
+//! would otherwise confirm their old edits forever.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -23,7 +24,7 @@ pub(super) fn assign(stages: &mut [Stage], add_target: impl Fn(&mut CacheLayout)
             add_target(&mut layout);
             let is_strict = layout.has_guard || layout.has_sides;
             let mut hasher = if is_strict { layout.hasher } else { layout.final_services };
-            layout.has_sides.hash(&mut hasher);
+            (layout.has_sides, layout.message_edits.finish()).hash(&mut hasher);
             *middleware = cache.partition(hasher.finish(), layout.has_sides);
         }
         remaining = later;
@@ -43,6 +44,8 @@ pub(super) struct CacheLayout {
     hasher: DefaultHasher,
     /// Hashes only the names of the services that respond.
     final_services: DefaultHasher,
+    /// Hashes the settings of the middlewares that edit messages, except those of child routers.
+    message_edits: DefaultHasher,
     has_guard: bool,
     has_sides: bool,
 }
@@ -55,6 +58,7 @@ impl CacheLayout {
                 let mut children: Vec<_> = index.entries().collect();
                 children.sort_by(|left, right| left.route.name.cmp(&right.route.name));
                 children.len().hash(&mut self.hasher);
+                let own_edits = self.message_edits.clone();
                 for child in children {
                     (&child.route.name, &child.route.rule, child.priority).hash(&mut self.hasher);
                     self.add_stages(&child.route.stages);
@@ -63,6 +67,7 @@ impl CacheLayout {
                 }
                 // A new child router must not empty the cache of its siblings.
                 self.final_services = DefaultHasher::new();
+                self.message_edits = own_edits;
             }
         }
     }
@@ -87,6 +92,10 @@ impl CacheLayout {
     fn add_stages(&mut self, stages: &[Stage]) {
         for stage in stages {
             self.add_step(stage.name(), stage.is_guard());
+            match stage.cache_traits().message_edits {
+                0 => {}
+                edits => edits.hash(&mut self.message_edits),
+            }
         }
     }
 

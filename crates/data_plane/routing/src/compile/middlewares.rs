@@ -390,6 +390,8 @@ impl<'a> MiddlewareBuilder<'a> {
         }
         let is_guard = settings.access_restriction() == AccessRestriction::Known;
         let built = built.with_address_check(settings.checks_client_address());
+        let built =
+            built.with_cache_traits(super::cache_traits::of_middleware(configured, settings));
         let built = match built.with_guard(is_guard) {
             BuiltMiddleware::Stage(stage) => Parts::Stage(stage),
             BuiltMiddleware::PerOwner(new) => self.limit_groups.join(name, configured, new),

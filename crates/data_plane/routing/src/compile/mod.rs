@@ -6,6 +6,7 @@
 //! skipped, along with its dependents. Everything else goes live.
 
 mod cache_partitions;
+mod cache_traits;
 mod certificate_requests;
 mod certificate_usage;
 mod composite_services;

@@ -345,6 +345,7 @@ impl<'a> Builder<'_, 'a> {
         let route = Route {
             name: Arc::clone(&root.name),
             rule: rule.shared_text(),
+            has_later_cache: super::cache_traits::has_later_cache(&stages, &target),
             stages: stages.into(),
             target,
             service_name,
@@ -389,6 +390,7 @@ impl<'a> Builder<'_, 'a> {
             target: RouteTarget::Service(service),
             // Deny regardless of the connection's TLS options.
             tls_options: None,
+            has_later_cache: false,
             has_gateway_listener: has_gateway_listener(&root.router),
             sampler: Arc::default(),
             load: Default::default(),

@@ -18,6 +18,8 @@ pub struct Route {
     /// The middlewares with chains expanded, starting with the entry point's.
     pub stages: Box<[Stage]>,
     pub target: RouteTarget,
+    /// Whether a cache may follow a middleware or a service, and so needs the client's URL.
+    pub has_later_cache: bool,
     /// The TLS options that the connection must have used. A mismatch gets a 421.
     pub tls_options: Option<Arc<str>>,
     /// Whether it belongs to a Gateway HTTPS listener, which owns its hosts exclusively.

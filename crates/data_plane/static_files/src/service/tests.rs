@@ -76,6 +76,7 @@ impl Site {
             failure: None,
             retry_budget: None,
             guard_count: 0,
+            cache_notes: Default::default(),
             subrequest_client: Rc::new(Nobody),
             started_at: self.now,
             record: Box::default(),

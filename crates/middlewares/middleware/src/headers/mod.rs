@@ -226,6 +226,9 @@ impl Middleware for Headers {
                 false => "the request is a CORS preflight",
             });
         }
+        if let Some(templates) = &self.templates {
+            templates.report_response_inputs(scratch);
+        }
         match self.phases() {
             MiddlewarePhases::Request => preview,
             MiddlewarePhases::Response | MiddlewarePhases::Both => {

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use config::dynamic::{Headers as Settings, Named};
 use exchange::header_names::{parse_name, parse_value};
-use exchange::{Authority, Exchange};
+use exchange::{Authority, Exchange, InputEffect};
 use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, EXPIRES, HOST, HeaderName, HeaderValue};
@@ -95,6 +95,7 @@ impl HeaderTemplates {
 
     /// Modifies the request. All variables refer to the request as it reached this middleware.
     pub(super) fn on_request(&self, exchange: &mut Exchange) {
+        self.request.report_inputs(exchange, |name| InputEffect::RequestHeader(name.clone()));
         let (set, added) = self.request.render(exchange);
         let request = &mut exchange.request;
         for (name, value) in set {
@@ -112,10 +113,17 @@ impl HeaderTemplates {
         append_rendered(added, &mut request.headers);
     }
 
+    /// Tells a cache what the response headers depend on.
+    #[inline]
+    pub(super) fn report_response_inputs(&self, exchange: &mut Exchange) {
+        self.response.report_inputs(exchange, |_| InputEffect::Response);
+    }
+
     /// Modifies the response. `now` is called only if a date is needed.
     pub(super) fn on_response(&self, exchange: &mut Exchange, now: impl Fn() -> SystemTime) {
         let is_success = is_success_or_redirect(exchange.response.status);
         if is_success || !self.applies_on_success_only {
+            self.report_response_inputs(exchange);
             let (set, added) = self.response.render(exchange);
             let headers = &mut exchange.response.headers;
             for (name, value) in set {
@@ -163,6 +171,16 @@ impl HeaderRules {
 
     fn is_empty(&self) -> bool {
         self.to_set.is_empty() && self.to_add.is_empty()
+    }
+
+    #[inline]
+    fn report_inputs(&self, exchange: &mut Exchange, effect: impl Fn(&HeaderName) -> InputEffect) {
+        let Some(log) = &mut exchange.cache_notes.fetch_log else { return };
+        for (name, value) in self.to_set.iter().chain(&self.to_add) {
+            if let Value::Variable(template) = value {
+                template.report_inputs(log, &effect(name));
+            }
+        }
     }
 
     /// Evaluates the headers for an exchange. Returns those to set, where `None` removes a header,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cache::{CachedBody, CachedBodyReader, CachedChunk};
 use exchange::preconditions::{CacheValidators, PreconditionResult};
 use exchange::range_requests;
-use exchange::{Body, BodyError, BodyFrame, BodyStream, Request, Response};
+use exchange::{Body, BodyError, BodyFrame, BodyStream, Response};
 use header_list::HeaderList;
 use http::header::{AGE, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_RANGE, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
@@ -24,9 +24,9 @@ const CLOCK_LAG_MAX: Duration = Duration::from_millis(50);
 pub(super) fn build_response(
     stored: &cache::CachedResponse,
     info: &RequestInfo<'_>,
-    request: &Request,
     now: Instant,
 ) -> Response {
+    let request = info.request;
     let mut response = Response::new(stored.status);
     let age = stored.age(now + CLOCK_LAG_MAX).as_secs();
     response.headers.append(AGE, HeaderValue::from(age));

@@ -4,29 +4,26 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
-use cache::{
-    CacheOutcome, Cacheability, CachedBody, FreshnessRules, RequestPrivacyFlags, UncacheableReason,
-};
+use cache::{CacheOutcome, CachedBody, EntryTerms, UncacheableReason};
 use exchange::preconditions::{CacheValidators, PreconditionResult};
-use exchange::{Body, Exchange, FailureSide, MiddlewareFlow, Request, Response};
+use exchange::{Body, Exchange, FailureSide, FetchLogPosition, MiddlewareFlow, Request, Response};
 use header_list::HeaderList;
 use http::header::{
-    AGE, ALT_SVC, CONTENT_TYPE, DATE, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH,
-    IF_RANGE, LAST_MODIFIED, RANGE, SET_COOKIE,
+    AGE, ALT_SVC, DATE, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED,
+    RANGE, SET_COOKIE,
 };
 use http::{Method, StatusCode};
 
 use super::coalescing::LeaderGuard;
 use super::fill::CacheFill;
-use super::request_cacheability::RequestInfo;
+use super::request_cacheability::{RequestInfo, SavedRequest};
+use super::storage_terms::LaterSteps;
 use super::{HttpCache, cached_response, now};
 use crate::shared::implicit_vary;
 
 /// An upstream fetch whose response may be stored.
 pub(super) struct UpstreamFetch {
-    /// The request as the client sent it.
-    request: Request,
-    privacy_flags: RequestPrivacyFlags,
+    saved: SavedRequest,
     /// Coalescing key: requests with the same value can share a response.
     coalescing_key: u64,
     /// The store's invalidation counter when the fetch started.
@@ -42,21 +39,19 @@ pub(super) struct UpstreamFetch {
     pub(super) is_shared: bool,
     /// The guards before the cache. A background revalidation starts at the cache, and has none.
     pub(super) earlier_guard_count: u32,
-    /// Whether the request has reached a guard behind the cache.
-    is_guarded: bool,
+    /// Where the reports of the steps behind the cache start.
+    pub(super) log_start: FetchLogPosition,
 }
 
 impl UpstreamFetch {
     pub(super) fn new(
-        request: &Request,
-        privacy_flags: RequestPrivacyFlags,
+        exchange: &Exchange,
         coalescing_key: u64,
         invalidation_epoch: u64,
         leader_guard: Option<LeaderGuard>,
     ) -> Self {
         Self {
-            request: request.clone_head(),
-            privacy_flags,
+            saved: SavedRequest::new(exchange),
             coalescing_key,
             invalidation_epoch,
             leader_guard,
@@ -65,7 +60,7 @@ impl UpstreamFetch {
             may_store: true,
             is_shared: true,
             earlier_guard_count: 0,
-            is_guarded: false,
+            log_start: FetchLogPosition::default(),
         }
     }
 
@@ -74,8 +69,8 @@ impl UpstreamFetch {
         mut self,
         cached: &Arc<cache::CachedResponse>,
     ) -> (Request, Box<Self>) {
-        self.request.method = Method::GET;
-        let mut request = self.request.clone_head();
+        self.saved.request.method = Method::GET;
+        let mut request = self.saved.request.clone_head();
         self.prepare_request(Some(Arc::clone(cached)), &mut request);
         (request, Box::new(self))
     }
@@ -94,7 +89,7 @@ impl UpstreamFetch {
         let headers = &mut request.headers;
         headers.remove(RANGE);
         headers.remove(IF_RANGE);
-        let cached = self.cached_response.as_ref();
+        let cached = self.cached_response.as_ref().filter(|cached| cached.can_revalidate());
         let fields = [
             (IF_NONE_MATCH, cached.and_then(|cached| cached.etag.clone())),
             (IF_MODIFIED_SINCE, cached.and_then(|cached| cached.header(&LAST_MODIFIED))),
@@ -119,8 +114,10 @@ impl HttpCache {
         exchange: &mut Exchange,
     ) -> MiddlewareFlow {
         let (now, store) = (now(exchange), &self.shared.store);
-        fetch.is_guarded = exchange.guard_count != fetch.earlier_guard_count;
-        let Exchange { response, failure, .. } = exchange;
+        let is_guarded = exchange.guard_count != fetch.earlier_guard_count;
+        let Exchange { response, failure, cache_notes, .. } = exchange;
+        let (dependencies, responses) = cache_notes.reports_since(fetch.log_start);
+        let later = LaterSteps { is_guarded, dependencies, responses };
         let side = failure.as_ref().map(|failure| failure.side());
         if side == Some(FailureSide::Client) {
             return MiddlewareFlow::Continue;
@@ -129,10 +126,11 @@ impl HttpCache {
         if (is_error || side.is_some())
             && let Some(cached) =
                 fetch.cached_response.as_ref().filter(|cached| cached.allows_stale_if_error(now))
+            && !cached.body.is_broken()
         {
             cached.record_revalidation_failure(now);
-            let info = RequestInfo::new(&fetch.request, self.owner_id);
-            return MiddlewareFlow::respond(self.serve_cached(cached, &info, &fetch.request, now));
+            let stale = self.serve_cached(cached, &fetch.saved.info(self.owner_id), now);
+            return MiddlewareFlow::respond(stale);
         }
         if is_error || side.is_some() {
             // Release the waiters so that they do not queue one after another for a failing
@@ -147,23 +145,24 @@ impl HttpCache {
             && fetch.is_conditional
             && let Some(cached) = fetch.cached_response.take()
         {
-            self.handle_not_modified(&cached, &fetch, response, now);
+            self.handle_not_modified(&cached, &fetch, later, response, now);
             return MiddlewareFlow::Continue;
         }
         if !fetch.may_store {
             self.record_outcome(response, CacheOutcome::Miss);
             return MiddlewareFlow::Continue;
         }
-        let cacheability = self.check_cacheability(&fetch, response);
+        let info = fetch.saved.info(self.owner_id);
+        let cacheability = self.shared.storage_terms(&info, later, response);
         if !is_error {
-            self.record_cacheability(&fetch, &cacheability);
+            self.record_cacheability(&fetch, &info, &cacheability);
         }
         let outcome = match cacheability {
             Err(UncacheableReason::NoLifetime) | Ok(_) => CacheOutcome::Miss,
             Err(_) => CacheOutcome::Bypass,
         };
         let content = match cacheability {
-            Ok(freshness) => self.store_response(&mut fetch, response, freshness, now),
+            Ok(terms) => self.store_response(&mut fetch, response, terms, now),
             Err(_) => {
                 // The cached response is outdated.
                 let outdated = fetch.cached_response.filter(|_| !is_error);
@@ -171,40 +170,23 @@ impl HttpCache {
                 None
             }
         };
-        apply_conditions_and_range(&fetch.request, response, content.as_ref());
+        apply_conditions_and_range(&fetch.saved.request, response, content.as_ref());
         self.record_outcome(response, outcome);
         MiddlewareFlow::Continue
     }
 
-    /// Records whether later requests for this key should be coalesced.
+    /// Records why a response is not stored, and whether later requests for its key are coalesced.
     fn record_cacheability(
         &self,
         fetch: &UpstreamFetch,
-        cacheability: &Result<FreshnessRules, UncacheableReason>,
+        info: &RequestInfo<'_>,
+        cacheability: &Result<EntryTerms, UncacheableReason>,
     ) {
-        if !fetch.privacy_flags.is_user_specific {
-            let is_unshared = !cacheability.as_ref().is_ok_and(FreshnessRules::is_fresh);
+        self.shared.store.set_refusal(&info.cache_key(), cacheability.as_ref().err().copied());
+        if !info.privacy_flags.is_user_specific {
+            let is_unshared = !cacheability.as_ref().is_ok_and(|terms| terms.freshness.is_fresh());
             self.shared.store.set_hit_for_pass(fetch.coalescing_key, is_unshared);
         }
-    }
-
-    fn check_cacheability(
-        &self,
-        fetch: &UpstreamFetch,
-        response: &Response,
-    ) -> Result<FreshnessRules, UncacheableReason> {
-        if fetch.is_guarded {
-            return Err(UncacheableReason::Guarded);
-        }
-        let Response { status, headers, .. } = response;
-        if self.shared.excluded_statuses.contains(*status) || is_uncacheable_stream(headers) {
-            return Err(UncacheableReason::Status);
-        }
-        if cache::has_underscore_alias(headers, &fetch.request.headers) {
-            return Err(UncacheableReason::Vary);
-        }
-        let policy = self.shared.policy_for(*status);
-        Cacheability::evaluate(*status, headers, fetch.privacy_flags, &policy, SystemTime::now())
     }
 
     /// Handles a successful revalidation (RFC 9111, 4.3.3) and serves the cached response.
@@ -212,6 +194,7 @@ impl HttpCache {
         &self,
         cached: &Arc<cache::CachedResponse>,
         fetch: &UpstreamFetch,
+        later: LaterSteps<'_>,
         response: &mut Response,
         now: Instant,
     ) {
@@ -221,22 +204,27 @@ impl HttpCache {
         // Cookies go to this client only.
         let cookies: Vec<HeaderValue> = news.get_all(SET_COOKIE).cloned().collect();
         news.remove(SET_COOKIE);
+        if let Some(origin) = later.origin_of(response) {
+            remove_repeated_additions(&mut news, &origin.headers, cached);
+        }
         ensure_date_header(&mut news);
         response.status = cached.status;
         response.headers = cached.revalidated_headers(&news);
         response.headers.extend(age.map(|age| (AGE, age)));
-        let info = RequestInfo::new(&fetch.request, self.owner_id);
-        let cacheability = self.check_cacheability(fetch, response);
-        self.record_cacheability(fetch, &cacheability);
-        let stored = cacheability.ok().and_then(|freshness| {
-            let fields = (&response.headers, &fetch.request.headers);
-            let draft =
-                store.prepare_entry(&info.cache_key(), response.status, fields, freshness, now);
+        let info = fetch.saved.info(self.owner_id);
+        let cacheability = self.shared.storage_terms(&info, later, response);
+        self.record_cacheability(fetch, &info, &cacheability);
+        let stored = cacheability.ok().and_then(|mut terms| {
+            // The body still depends on its inputs, also if no step has read them for the 304.
+            terms.inputs.retain(|input| cached.inputs().all(|known| known != input));
+            terms.inputs.splice(..0, cached.inputs().cloned());
+            let fields = (&response.headers, &info);
+            let draft = store.prepare_entry(&info.cache_key(), response.status, fields, terms, now);
             store.insert(draft, Arc::clone(&cached.body), fetch.invalidation_epoch)
         });
         match stored {
             Some(stored) => {
-                let made = cached_response::build_response(&stored, &info, &fetch.request, now);
+                let made = cached_response::build_response(&stored, &info, now);
                 response.status = made.status;
                 response.headers = made.headers;
                 response.body = made.body;
@@ -245,7 +233,7 @@ impl HttpCache {
                 store.remove(cached);
                 store.set_hit_for_pass(fetch.coalescing_key, true);
                 response.body = cached_response::build_body(&cached.body, None);
-                apply_conditions_and_range(&fetch.request, response, Some(&cached.body));
+                apply_conditions_and_range(&fetch.saved.request, response, Some(&cached.body));
             }
         }
         response.headers.extend(alt_svc.map(|value| (ALT_SVC, value)));
@@ -259,15 +247,15 @@ impl HttpCache {
         &self,
         fetch: &mut UpstreamFetch,
         response: &mut Response,
-        freshness: FreshnessRules,
+        terms: EntryTerms,
         now: Instant,
     ) -> Option<Arc<CachedBody>> {
         let (store, since) = (Arc::clone(&self.shared.store), fetch.invalidation_epoch);
         let number = fetch.coalescing_key;
         ensure_date_header(&mut response.headers);
-        let info = RequestInfo::new(&fetch.request, self.owner_id);
-        let fields = (&response.headers, &fetch.request.headers);
-        let draft = store.prepare_entry(&info.cache_key(), response.status, fields, freshness, now);
+        let info = fetch.saved.info(self.owner_id);
+        let fields = (&response.headers, &info);
+        let draft = store.prepare_entry(&info.cache_key(), response.status, fields, terms, now);
         let length = response.body.length();
         let is_too_large = length.is_some_and(|length| length > store.body_bytes_max());
         let whole = match &response.body {
@@ -350,13 +338,17 @@ fn ensure_date_header(headers: &mut HeaderList) {
     }
 }
 
-/// Returns `true` if the body is an open-ended stream or reports its outcome in trailers.
-fn is_uncacheable_stream(headers: &HeaderList) -> bool {
-    let content_type = headers.get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
-    let is_it = |kind: &[u8]| {
-        content_type.get(..kind.len()).is_some_and(|start| start.eq_ignore_ascii_case(kind))
-    };
-    is_it(b"text/event-stream") || is_it(b"application/grpc") || headers.contains_key(TRAILER)
+/// Removes from a 304 the headers that only later middlewares have added, as they did to the cached
+/// response. They would replace the upstream's own values, which a 304 need not repeat.
+fn remove_repeated_additions(
+    news: &mut HeaderList,
+    origin: &HeaderList,
+    cached: &cache::CachedResponse,
+) {
+    let mut stored = HeaderList::new();
+    cached.append_headers_to(&mut stored);
+    let is_stored = |name| news.get_all(name).all(|it| stored.get_all(name).any(|own| own == it));
+    let repeated = news.keys().filter(|name| !origin.contains_key(*name) && is_stored(*name));
+    let repeated: Vec<_> = repeated.cloned().collect();
+    news.retain(|name, _| !repeated.contains(name));
 }
-
-const TRAILER: HeaderName = http::header::TRAILER;

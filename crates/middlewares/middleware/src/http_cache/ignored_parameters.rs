@@ -3,6 +3,7 @@
 
 use exchange::{Exchange, MiddlewareFlow, Request, RequestTarget, Response};
 use http::header::{HeaderValue, LOCATION};
+use util::url::UrlParts;
 
 /// Names, or prefixes that end with `*`.
 pub(super) struct IgnoredParameters(Vec<String>);
@@ -25,6 +26,10 @@ impl IgnoredParameters {
     }
 
     pub(super) fn remove_from(&self, request: &mut Request) {
+        // The client's spelling has them too, and no longer applies.
+        if let Some(extensions) = &mut request.extensions {
+            extensions.client_target.take_if(|it| self.strip(it.normalized.as_str()).is_some());
+        }
         let others = request.extensions.iter_mut().flat_map(|it| {
             let it = &mut **it;
             it.routing_target.iter_mut().chain(&mut it.original_target)
@@ -60,7 +65,7 @@ impl IgnoredParameters {
         };
         if response.status.is_redirection()
             && let Some(location) = response.headers.get(LOCATION)
-            && super::same_host_target(location, &exchange.request).is_some()
+            && same_host_target(location, &exchange.request).is_some()
             && let Some(restored) = self.restore(target, location)
         {
             response.headers.insert(LOCATION, restored);
@@ -84,6 +89,18 @@ impl IgnoredParameters {
             None => name == pattern.as_str(),
         })
     }
+}
+
+/// Returns the path and query of a location, if it is on the request's host.
+fn same_host_target<'a>(location: &'a HeaderValue, request: &Request) -> Option<&'a str> {
+    let text = location.to_str().ok()?;
+    if text.starts_with('/') && !text.starts_with("//") {
+        return Some(text);
+    }
+    let UrlParts { scheme, authority, path_query_fragment } = UrlParts::split(text);
+    let is_here = authority.as_bytes().eq_ignore_ascii_case(request.authority.raw().as_bytes());
+    (is_here && scheme.is_some() && path_query_fragment.starts_with('/'))
+        .then_some(path_query_fragment)
 }
 
 #[cfg(test)]

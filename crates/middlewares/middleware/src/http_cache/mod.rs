@@ -4,35 +4,46 @@
 //! or forwards the request. An [`UpstreamFetch`] describes the upstream fetch and handles its
 //! response. Concurrent requests for the same resource are coalesced: one fetches and the others
 //! wait.
+//!
+//! A client gets only a response that it could have got without the cache:
+//!
+//! - `request_cacheability.rs` builds the key from all that earlier steps give the upstream.
+//! - `storage_terms.rs` adds what later steps have read or replaced.
+//! - `urls.rs` lets writes and purges find a response by any of its URLs.
 
 mod cached_response;
+mod client_inputs;
 mod coalescing;
 mod fetch;
 mod fill;
+mod header_roles;
 mod ignored_parameters;
+mod preview;
 mod purge;
 mod request_cacheability;
 mod settings;
+mod storage_terms;
 #[cfg(test)]
 mod tests;
+mod urls;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use cache::{CacheOutcome, CachePolicy, CacheStore, RequestDirectives, ReuseDecision};
 use exchange::{
-    AsyncMiddleware, Exchange, LocalFuture, MiddlewareFlow, Preview, Request, Response,
-    ResponseCache, ResponseWithBackgroundRequest, StageState, StatusRanges, ready, status_text,
+    AsyncMiddleware, Dependency, Exchange, InputEffect, LocalFuture, MiddlewareFlow, Preview,
+    Response, ResponseCache, ResponseWithBackgroundRequest, StageState, StatusRanges, ready,
+    status_text,
 };
-use http::header::{CONTENT_LOCATION, HeaderName, HeaderValue, LOCATION};
+use http::header::{HeaderName, HeaderValue};
 use http::{Method, StatusCode};
-use util::url::UrlParts;
 
 use self::coalescing::{FetchRole, InFlightFetches};
 use self::fetch::UpstreamFetch;
 use self::ignored_parameters::IgnoredParameters;
 use self::purge::PurgeHandler;
-use self::request_cacheability::RequestInfo;
+use self::request_cacheability::{RequestInfo, SavedRequest};
 pub(crate) use self::settings::build;
 
 /// State shared by all routers that use the middleware.
@@ -74,7 +85,7 @@ pub(crate) struct HttpCache {
 enum RequestState {
     Question(Box<UpstreamFetch>),
     /// The original head of an unsafe request, which may invalidate stored responses.
-    Unsafe(Box<Request>),
+    Unsafe(Box<SavedRequest>),
     /// The original target of a request that had ignored parameters.
     Stripped {
         target: String,
@@ -132,10 +143,9 @@ impl HttpCache {
         &self,
         stored: &cache::CachedResponse,
         info: &RequestInfo<'_>,
-        request: &Request,
         now: Instant,
     ) -> Response {
-        let mut response = cached_response::build_response(stored, info, request, now);
+        let mut response = cached_response::build_response(stored, info, now);
         let outcome = if stored.is_stale(now) { CacheOutcome::Stale } else { CacheOutcome::Hit };
         self.record_outcome(&mut response, outcome);
         response
@@ -143,12 +153,13 @@ impl HttpCache {
 
     /// Returns the original target, if it had any.
     #[inline]
-    fn remove_ignored_parameters(&self, request: &mut Request) -> Option<String> {
+    fn remove_ignored_parameters(&self, exchange: &mut Exchange) -> Option<String> {
         let ignored = &self.shared.ignored_parameters;
         if !ignored.is_empty()
-            && request.query().is_some()
-            && RequestInfo::new(request, self.owner_id).can_use_cache()
+            && exchange.request.query().is_some()
+            && RequestInfo::new(exchange, self.owner_id).can_use_cache()
         {
+            let request = &mut exchange.request;
             let original = request.target.as_str().to_owned();
             ignored.remove_from(request);
             return (original != request.target.as_str()).then_some(original);
@@ -171,18 +182,19 @@ impl HttpCache {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        let request = &exchange.request;
-        let info = RequestInfo::new(request, self.owner_id);
+        let info = RequestInfo::new(exchange, self.owner_id);
         if !info.can_use_cache() {
             return self.bypass(exchange, state);
         }
         // Fast path for fresh hits.
         let now = exchange.started_at;
-        if let Some(cached) = self.shared.store.find(&info.cache_key(), &request.headers)
+        if let Some(cached) = self.shared.store.find(&info.cache_key(), &info)
             && cached.reuse_decision(now, &self.request_directives(&info), self.shared.stale_max)
                 == ReuseDecision::Fresh
         {
-            return ready(MiddlewareFlow::respond(self.serve_cached(&cached, &info, request, now)));
+            let response = self.serve_cached(&cached, &info, now);
+            report_inputs(&cached, exchange);
+            return ready(MiddlewareFlow::respond(response));
         }
         Box::pin(self.serve_or_fetch(exchange, state))
     }
@@ -194,7 +206,7 @@ impl HttpCache {
             Some(RequestState::Question(fetch)) => self.handle_upstream_response(*fetch, exchange),
             Some(RequestState::Unsafe(request)) => {
                 if exchange.failure.is_none() {
-                    self.invalidate(&request, &exchange.response);
+                    self.shared.invalidate(&request.info(self.owner_id), &exchange.response);
                 }
                 self.record_outcome(&mut exchange.response, CacheOutcome::Bypass);
                 MiddlewareFlow::Continue
@@ -221,11 +233,10 @@ impl HttpCache {
         let (mut lead, mut late, mut is_alone) = (None, None, false);
         let mut waits_since = None;
         loop {
-            let Exchange { request, connection, .. } = &*exchange;
-            let (info, now) = (RequestInfo::new(request, self.owner_id), now(exchange));
+            let (info, now) = (RequestInfo::new(exchange, self.owner_id), now(exchange));
             let (key, mut request_directives) = (info.cache_key(), self.request_directives(&info));
-            let number = store.coalescing_key(&key, &request.headers);
-            let cached = store.find(&key, &request.headers);
+            let number = store.coalescing_key(&key, &info);
+            let cached = store.find(&key, &info);
             if let Some(cached) = &cached {
                 if waits_since.is_some_and(|moment| cached.is_received_since(moment)) {
                     // The response arrived during the wait, so nothing fresher exists.
@@ -240,52 +251,40 @@ impl HttpCache {
                         }
                         usage => usage,
                     };
-                match usage {
-                    ReuseDecision::Fresh => {
-                        return MiddlewareFlow::respond(
-                            self.serve_cached(cached, &info, request, now),
-                        );
+                if usage != ReuseDecision::Confirm {
+                    let response = self.serve_cached(cached, &info, now);
+                    report_inputs(cached, exchange);
+                    if usage == ReuseDecision::Fresh {
+                        return MiddlewareFlow::respond(response);
                     }
-                    ReuseDecision::WhileRevalidating => {
-                        let response = self.serve_cached(cached, &info, request, now);
-                        let entered = lead.map_or_else(
-                            || self.in_flight_fetches.lead_or_wait(number, None),
-                            FetchRole::Leads,
-                        );
-                        let FetchRole::Leads(lead) = entered else {
-                            return MiddlewareFlow::respond(response);
-                        };
-                        let privacy_flags = info.privacy_flags(connection);
-                        let fetch = UpstreamFetch::new(
-                            request,
-                            privacy_flags,
-                            number,
-                            store.generation(),
-                            Some(lead),
-                        );
-                        let (request, fetch) = fetch.into_revalidation(cached);
-                        let state: StageState = Some(Box::new(RequestState::Question(fetch)));
-                        return MiddlewareFlow::RespondAhead(Box::new(
-                            ResponseWithBackgroundRequest { response, request, state },
-                        ));
-                    }
-                    ReuseDecision::Confirm => {}
+                    let entered = lead.map_or_else(
+                        || self.in_flight_fetches.lead_or_wait(number, None),
+                        FetchRole::Leads,
+                    );
+                    let FetchRole::Leads(lead) = entered else {
+                        return MiddlewareFlow::respond(response);
+                    };
+                    let fetch =
+                        UpstreamFetch::new(exchange, number, store.generation(), Some(lead));
+                    let (request, fetch) = fetch.into_revalidation(cached);
+                    let state: StageState = Some(Box::new(RequestState::Question(fetch)));
+                    let background = ResponseWithBackgroundRequest { response, request, state };
+                    return MiddlewareFlow::RespondAhead(Box::new(background));
                 }
             }
             if request_directives.only_if_cached {
                 let status = StatusCode::GATEWAY_TIMEOUT;
                 return MiddlewareFlow::respond(Response::error(status, status_text(status)));
             }
-            let privacy_flags = info.privacy_flags(connection);
             // Forward a range request as is, unless it covers the whole body or the response was
             // cached before.
-            let is_whole = request.method == Method::GET
+            let is_whole = info.request.method == Method::GET
                 && (cached.is_some() || info.range.is_none_or(|range| range == "bytes=0-"));
             let is_shared = is_whole
                 && !is_alone
                 && !request_directives.no_store
                 && !request_directives.no_cache
-                && !privacy_flags.is_user_specific
+                && !info.privacy_flags.is_user_specific
                 && !store.is_hit_for_pass(number);
             if is_shared && lead.is_none() {
                 match self.in_flight_fetches.lead_or_wait(number, late.as_ref()) {
@@ -305,11 +304,11 @@ impl HttpCache {
                 }
                 continue;
             }
-            let mut fetch =
-                UpstreamFetch::new(request, privacy_flags, number, store.generation(), lead);
+            let mut fetch = UpstreamFetch::new(exchange, number, store.generation(), lead);
             fetch.may_store = is_whole && !request_directives.no_store;
             fetch.is_shared = is_shared;
             fetch.earlier_guard_count = exchange.guard_count;
+            fetch.log_start = exchange.cache_notes.begin_fetch();
             fetch.prepare_request(cached, &mut exchange.request);
             *state = Some(Box::new(RequestState::Question(Box::new(fetch))));
             return MiddlewareFlow::Continue;
@@ -326,50 +325,27 @@ impl HttpCache {
             && let Some(purging) = &self.shared.purge_handler
         {
             self.shared.ignored_parameters.remove_from(&mut exchange.request);
-            let answer = purging.handle(&self.shared.store, exchange, self.owner_id);
+            let answer = purging.handle(&self.shared, exchange, self.owner_id);
             return Box::pin(async { MiddlewareFlow::respond(answer.await) });
         }
         if !exchange.request.method.is_safe() {
-            let mut head = exchange.request.clone_head();
-            self.shared.ignored_parameters.remove_from(&mut head);
-            *state = Some(Box::new(RequestState::Unsafe(Box::new(head))));
+            *state = Some(Box::new(RequestState::Unsafe(Box::new(SavedRequest::new(exchange)))));
         }
         ready(MiddlewareFlow::Continue)
     }
+}
 
-    /// Invalidates the responses that a successful unsafe request may have changed (RFC 9111, 4.4).
-    fn invalidate(&self, request: &Request, response: &Response) {
-        if !response.status.is_success() && !response.status.is_redirection() {
-            return;
-        }
-        let info = RequestInfo::new(request, self.owner_id);
-        let key = info.cache_key();
-        self.shared.store.invalidate(&key);
-        for field in [LOCATION, CONTENT_LOCATION].iter().flat_map(|it| response.headers.get(it)) {
-            if let Some(target) = same_host_target(field, request) {
-                let stripped = self.shared.ignored_parameters.strip(target);
-                let target = stripped.as_deref().unwrap_or(target).as_bytes();
-                self.shared.store.invalidate(&cache::CacheKey { target, ..key });
-            }
-        }
+/// Tells an earlier cache what the response depends on. The steps that reported it do not run.
+#[inline]
+fn report_inputs(cached: &cache::CachedResponse, exchange: &mut Exchange) {
+    if let Some(log) = &mut exchange.cache_notes.fetch_log {
+        cached.inputs().for_each(|input| log.record(input.clone(), InputEffect::Response));
     }
 }
 
 /// The worker's clock may lag, or run ahead in tests.
 fn now(exchange: &Exchange) -> Instant {
     Instant::now().max(exchange.started_at)
-}
-
-/// Returns the path and query of a location, if it is on the request's host.
-fn same_host_target<'a>(location: &'a HeaderValue, request: &Request) -> Option<&'a str> {
-    let text = location.to_str().ok()?;
-    if text.starts_with('/') && !text.starts_with("//") {
-        return Some(text);
-    }
-    let UrlParts { scheme, authority, path_query_fragment } = UrlParts::split(text);
-    let is_here = authority.as_bytes().eq_ignore_ascii_case(request.authority.raw().as_bytes());
-    (is_here && scheme.is_some() && path_query_fragment.starts_with('/'))
-        .then_some(path_query_fragment)
 }
 
 impl ResponseCache for HttpCache {
@@ -386,6 +362,10 @@ impl ResponseCache for HttpCache {
     fn has_sides(&self) -> bool {
         self.has_sides
     }
+
+    fn describe_dependencies(&self, dependencies: &[Dependency]) -> Vec<String> {
+        preview::describe_dependencies(dependencies)
+    }
 }
 
 impl AsyncMiddleware for HttpCache {
@@ -398,7 +378,7 @@ impl AsyncMiddleware for HttpCache {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        let Some(target) = self.remove_ignored_parameters(&mut exchange.request) else {
+        let Some(target) = self.remove_ignored_parameters(exchange) else {
             return self.look_up(exchange, state);
         };
         Box::pin(async move {
@@ -422,24 +402,6 @@ impl AsyncMiddleware for HttpCache {
     }
 
     fn preview(&self, scratch: &mut Exchange) -> Preview {
-        self.remove_ignored_parameters(&mut scratch.request);
-        let (request, now) = (&scratch.request, Instant::now());
-        let info = RequestInfo::new(request, self.owner_id);
-        let cached = self.shared.store.find(&info.cache_key(), &request.headers);
-        let cached = cached.filter(|_| info.can_use_cache());
-        match cached.filter(|it| {
-            it.reuse_decision(now, &self.request_directives(&info), self.shared.stale_max)
-                != ReuseDecision::Confirm
-        }) {
-            Some(cached) => {
-                let words =
-                    format!("has a cached response that is {} s old", cached.age(now).as_secs());
-                Preview::respond(
-                    cached_response::build_response(&cached, &info, request, now),
-                    words,
-                )
-            }
-            None => Preview::pass("has no fresh cached response"),
-        }
+        self.preview_request(scratch)
     }
 }

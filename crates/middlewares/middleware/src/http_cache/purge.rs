@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use cache::{CacheStore, PurgeSelector};
+use cache::{PurgeSelector, UrlRole};
 use exchange::IpRanges;
 use exchange::header_names::X_FORWARDED_FOR;
 use exchange::{Exchange, Response, parse_ignoring_port};
 use http::header::HeaderName;
 use http::{Method, StatusCode};
 
+use super::SharedCache;
 use super::request_cacheability::RequestInfo;
 use crate::shared::cpu_work_limit::CPU_POOL;
 
@@ -47,24 +48,22 @@ impl PurgeHandler {
     /// tag listed in `Surrogate-Key`.
     pub(super) async fn handle(
         &self,
-        store: &Arc<CacheStore>,
+        cache: &SharedCache,
         exchange: &Exchange,
         owner: u64,
     ) -> Response {
         if !self.allows(exchange) {
             return Response::with_status_text(StatusCode::FORBIDDEN);
         }
+        let store = &cache.store;
         let fields = exchange.request.headers.get_all(SURROGATE_KEY);
         let texts = fields.filter_map(|field| field.to_str().ok());
         let tags = texts.flat_map(|text| text.split([' ', ','])).filter(|tag| !tag.is_empty());
         let tags: Vec<PurgeSelector> =
             tags.take(TAGS_MAX).map(|tag| PurgeSelector::Tag(tag.to_owned())).collect();
         let (count, selectors) = if tags.is_empty() {
-            let request = RequestInfo::new(&exchange.request, owner);
-            let key = request.cache_key();
-            let [host, port, target] =
-                [key.host, key.port, key.target].map(|it| String::from_utf8_lossy(it).into_owned());
-            (Some(store.invalidate(&key)), vec![PurgeSelector::Address { host, port, target }])
+            let (count, selectors) = purge_url(cache, &RequestInfo::new(exchange, owner));
+            (Some(count), selectors)
         } else {
             let (store, selectors) = (Arc::clone(store), tags.clone());
             (CPU_POOL.run(move || store.purge(&tags)).await, selectors)
@@ -80,6 +79,24 @@ impl PurgeHandler {
             }
         }
     }
+}
+
+/// Purges a request's URLs. Returns the number of responses, and the selectors for other nodes.
+fn purge_url(cache: &SharedCache, info: &RequestInfo<'_>) -> (usize, Vec<PurgeSelector>) {
+    let urls = cache.request_urls(info);
+    let (mut count, mut selectors) = (0, Vec::new());
+    for target in urls.pages() {
+        for role in [UrlRole::Page, UrlRole::Script] {
+            count += urls
+                .on_each_host(role, target)
+                .map(|it| cache.store.invalidate(&it))
+                .sum::<usize>();
+        }
+        for (host, port) in urls.hosts().iter().cloned() {
+            selectors.push(PurgeSelector::Address { host, port, target: target.to_owned() });
+        }
+    }
+    (count, selectors)
 }
 
 pub(super) fn is_purge(method: &Method) -> bool {

@@ -1,60 +1,127 @@
 //! hot path
 //!
-//! Extracts the cache-relevant properties of a request. One pass over the headers is cheaper than a
-//! lookup for each possible header.
+//! The cache's view of a request: the URL and the identity that the upstream gets. One pass over
+//! the headers is cheaper than a lookup for each possible header.
+//!
+//! The patterns here name every field of a request, without `..`. A new field therefore does not
+//! compile until it is part of the key, or known not to matter.
 
-use cache::{CacheKey, ForwardedKeyParts, RequestDirectives, RequestPrivacyFlags};
-use exchange::{ClientConnectionInfo, Request};
+use std::rc::Rc;
+
+use cache::{CacheClient, CacheKey, ForwardedKeyParts, RequestDirectives, RequestPrivacyFlags};
+use exchange::{
+    ClientConnectionInfo, ClientInput, Exchange, Request, RequestArrival, RequestExtensions,
+};
+use header_list::HeaderList;
 use http::header::{
     AUTHORIZATION, CACHE_CONTROL, COOKIE, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
     IF_UNMODIFIED_SINCE, PRAGMA, RANGE,
 };
 use http::{HeaderValue, Method};
 
+use super::client_inputs;
+use super::header_roles::{HeaderRole, may_be_alias};
 use crate::browser_check;
 
 /// The cache's view of a request.
 pub(super) struct RequestInfo<'a> {
-    request: &'a Request,
+    pub(super) request: &'a Request,
+    pub(super) arrival: Option<&'a RequestArrival>,
+    connection: &'a ClientConnectionInfo,
     owner_id: u64,
-    scheme: &'a [u8],
-    forwarded_host: &'a [u8],
-    forwarded_port: &'a [u8],
-    forwarded_prefix: &'a [u8],
-    /// Values of uncommon headers that some upstreams act on; usually empty.
-    extra_key_headers: Vec<u8>,
+    /// The first values of the usual forwarded headers, by [`HeaderRole::Forwarded`].
+    forwarded: [Option<&'a [u8]>; 5],
+    /// Uncommon parts of the key; usually empty.
+    extra_key_parts: Vec<u8>,
     has_cache_directives: bool,
+    has_header_aliases: bool,
     pub(super) is_conditional: bool,
     pub(super) range: Option<&'a HeaderValue>,
-    /// Whether it has preconditions that only the upstream can evaluate.
+    /// Whether only the upstream can respond, as for some preconditions.
     needs_upstream: bool,
-    privacy_flags: RequestPrivacyFlags,
+    pub(super) privacy_flags: RequestPrivacyFlags,
+}
+
+/// A request as it reached the cache, for the response phase.
+pub(super) struct SavedRequest {
+    pub(super) request: Request,
+    arrival: Option<RequestArrival>,
+    connection: Rc<ClientConnectionInfo>,
+}
+
+impl SavedRequest {
+    pub(super) fn new(exchange: &Exchange) -> Self {
+        Self {
+            request: exchange.request.clone_head(),
+            arrival: exchange.cache_notes.arrival.clone(),
+            connection: Rc::clone(&exchange.connection),
+        }
+    }
+
+    pub(super) fn info(&self, owner_id: u64) -> RequestInfo<'_> {
+        RequestInfo::from_parts(&self.request, self.arrival.as_ref(), &self.connection, owner_id)
+    }
 }
 
 impl<'a> RequestInfo<'a> {
-    pub(super) fn new(request: &'a Request, owner_id: u64) -> Self {
+    #[inline]
+    pub(super) fn new(exchange: &'a Exchange, owner_id: u64) -> Self {
+        let arrival = exchange.cache_notes.arrival.as_ref();
+        Self::from_parts(&exchange.request, arrival, &exchange.connection, owner_id)
+    }
+
+    fn from_parts(
+        request: &'a Request,
+        arrival: Option<&'a RequestArrival>,
+        connection: &'a ClientConnectionInfo,
+        owner_id: u64,
+    ) -> Self {
+        let Request {
+            method,
+            headers,
+            body,
+            upgrade,
+            uses_connection_auth,
+            is_user_specific,
+            has_empty_path,
+            extensions,
+            // See `cache_key`.
+            target: _,
+            authority: _,
+            // Set only with `is_user_specific`.
+            identity: _,
+            auth_type: _,
+            // They describe the transfer, and not the resource.
+            version: _,
+            connection_token: _,
+            expects_continue: _,
+            is_direct_internal: _,
+            accepts_trailers: _,
+        } = request;
+        let is_identified =
+            *is_user_specific || *uses_connection_auth || connection.has_connection_auth();
+        let is_read = matches!(*method, Method::GET | Method::HEAD);
         let mut info = Self {
             request,
+            arrival,
+            connection,
             owner_id,
-            scheme: b"",
-            forwarded_host: b"",
-            forwarded_port: b"",
-            forwarded_prefix: b"",
-            extra_key_headers: Vec::new(),
+            forwarded: [None; 5],
+            extra_key_parts: Vec::new(),
             has_cache_directives: false,
+            has_header_aliases: false,
             is_conditional: false,
             range: None,
-            needs_upstream: false,
-            privacy_flags: RequestPrivacyFlags {
-                is_user_specific: request.is_user_specific || request.uses_connection_auth,
-                has_cookies: false,
-            },
+            needs_upstream: !is_read || upgrade.is_some() || !body.is_empty(),
+            privacy_flags: RequestPrivacyFlags { is_identified, ..RequestPrivacyFlags::default() },
         };
-        if let Some(variant) = request.extensions.as_ref().and_then(|it| it.cache_variant.as_ref())
-        {
-            info.add_key_header("variant", variant);
+        if *has_empty_path {
+            info.add_key_part("empty path", b"");
         }
-        for (name, value) in &request.headers {
+        if let Some(extensions) = extensions {
+            info.inspect_extensions(extensions);
+        }
+        for (name, value) in headers {
             match *name {
                 CACHE_CONTROL | PRAGMA => info.has_cache_directives = true,
                 IF_NONE_MATCH | IF_MODIFIED_SINCE => info.is_conditional = true,
@@ -67,102 +134,125 @@ impl<'a> RequestInfo<'a> {
                 _ => info.inspect_header(name.as_str(), value.as_bytes()),
             }
         }
+        info.privacy_flags.is_user_specific |= info.privacy_flags.is_identified;
         info
+    }
+
+    fn inspect_extensions(&mut self, extensions: &RequestExtensions) {
+        let RequestExtensions {
+            cache_variant,
+            names_certificate,
+            routing_target,
+            has_literal_semicolons,
+            script,
+            replaced_path,
+            // They have the public path, which is in the key.
+            original_target: _,
+            original_path: _,
+            // An `nginx` service reports `ClientInput::TargetSpelling`.
+            client_target: _,
+            // It selects a side, which is in `cache_variant`.
+            balancing_key: _,
+            // No upstream gets them.
+            keeps_range: _,
+            is_repeat: _,
+            connection_headers: _,
+            shared_states: _,
+            raw_head: _,
+        } = extensions;
+        self.privacy_flags.is_identified |= names_certificate;
+        if let Some(variant) = cache_variant {
+            self.add_key_part("cache variant", variant);
+        }
+        if let Some(target) = routing_target {
+            self.add_key_part("routing path", target.path().as_bytes());
+        }
+        if *has_literal_semicolons {
+            self.add_key_part("literal semicolons", b"");
+        }
+        if let Some(script) = script {
+            self.add_key_part("script root", script.root.as_bytes());
+            self.add_key_part("script name", script.name.as_bytes());
+        }
+        if let Some(path) = replaced_path.as_deref().filter(|path| *path != self.public_path()) {
+            self.add_key_part("replaced path", path.as_bytes());
+        }
     }
 
     #[inline]
     fn inspect_header(&mut self, name: &str, value: &'a [u8]) {
-        match name {
-            "x-forwarded-proto" => self.scheme = value,
-            "x-forwarded-host" => self.forwarded_host = value,
-            "x-forwarded-port" => self.forwarded_port = value,
-            "x-forwarded-prefix" => self.forwarded_prefix = value,
-            // Keyed against cache poisoning: some upstreams build links from these headers, or let
-            // them override the method or URL.
-            "forwarded"
-            | "front-end-https"
-            | "x-forwarded-scheme"
-            | "x-forwarded-ssl"
-            | "x-host"
-            | "x-http-method"
-            | "x-http-method-override"
-            | "x-method-override"
-            | "x-original-host"
-            | "x-original-url"
-            | "x-rewrite-url"
-            | "x-scheme"
-            | "x-url-scheme" => self.add_key_header(name, value),
-            // Authentication layers in front of the cache identify the user with these headers.
-            "remote-email"
-            | "remote-groups"
-            | "remote-name"
-            | "remote-user"
-            | "x-auth-request-access-token"
-            | "x-auth-request-email"
-            | "x-auth-request-user"
-            | "x-authentik-username"
-            | "x-forwarded-access-token"
-            | "x-forwarded-email"
-            | "x-forwarded-tls-client-cert"
-            | "x-forwarded-tls-client-cert-info"
-            | "x-forwarded-user"
-            | "x-webauth-user" => self.privacy_flags.is_user_specific = true,
-            _ if name.contains('_') => self.inspect_header_alias(&name.replace('_', "-"), value),
-            _ => {}
+        match HeaderRole::of(name) {
+            Some(HeaderRole::Forwarded(slot)) if self.forwarded[slot].is_none() => {
+                self.forwarded[slot] = Some(value);
+            }
+            Some(HeaderRole::Forwarded(_) | HeaderRole::Keyed) => self.add_key_part(name, value),
+            Some(HeaderRole::Identity) => self.privacy_flags.is_identified = true,
+            None if may_be_alias(name) => self.inspect_header_alias(name, value),
+            None => {}
         }
     }
 
-    /// Handles underscore aliases, because many servers treat `X_Host` as `X-Host`. `name` is the
-    /// hyphenated form.
+    /// Handles a name such as `X_Host` or `X.Host`, which many servers treat as `X-Host`.
     #[cold]
-    fn inspect_header_alias(&mut self, name: &str, value: &'a [u8]) {
-        match name {
-            "if-match"
-            | "if-modified-since"
-            | "if-none-match"
-            | "if-range"
-            | "if-unmodified-since" => self.needs_upstream = true,
-            // Both spellings may be present, and the upstream decides which one wins.
-            "x-forwarded-host" | "x-forwarded-port" | "x-forwarded-prefix"
-            | "x-forwarded-proto" => self.add_key_header(name, value),
-            _ => self.inspect_header(name, value),
+    fn inspect_header_alias(&mut self, name: &str, value: &[u8]) {
+        self.has_header_aliases = true;
+        let plain: String = cache::hyphenated(name).collect();
+        self.needs_upstream |= matches!(
+            &*plain,
+            "if-match" | "if-modified-since" | "if-none-match" | "if-range" | "if-unmodified-since"
+        );
+        match HeaderRole::of(&plain) {
+            // The upstream decides which spellings it reads, so each has its own responses.
+            Some(HeaderRole::Forwarded(_) | HeaderRole::Keyed) => self.add_key_part(name, value),
+            Some(HeaderRole::Identity) => self.privacy_flags.is_identified = true,
+            // The upstream may compress for it without sending `Vary`.
+            None if plain == "accept-encoding" => self.add_key_part(name, value),
+            None => {}
         }
     }
 
-    fn add_key_header(&mut self, name: &str, value: &[u8]) {
-        self.extra_key_headers.extend_from_slice(name.as_bytes());
-        self.extra_key_headers.push(b'=');
-        self.extra_key_headers.extend_from_slice(value);
-        self.extra_key_headers.push(b';');
+    /// Adds a part. Its length keeps a value from passing for several parts.
+    fn add_key_part(&mut self, name: &str, value: &[u8]) {
+        let parts = &mut self.extra_key_parts;
+        parts.reserve(name.len() + value.len() + KEY_PARTS_SLACK_BYTES);
+        parts.extend_from_slice(name.as_bytes());
+        parts.push(b'=');
+        parts.extend_from_slice(&value.len().to_le_bytes());
+        parts.extend_from_slice(value);
+    }
+
+    /// Returns the path before middlewares.
+    fn public_path(&self) -> &'a str {
+        self.arrival.map_or(&self.request.target, |it| &it.public_url.target).path()
     }
 
     /// Returns the cache key.
     pub(super) fn cache_key(&self) -> CacheKey<'_> {
-        let authority = &self.request.authority;
+        let Request { authority, target, .. } = self.request;
+        let [scheme, forwarded_host, forwarded_port, stripped_prefix, replaced_path] =
+            self.forwarded.map(Option::unwrap_or_default);
+        // Not its query: middlewares remove credentials from it, and the upstream gets the rest.
+        let public_path = self.arrival.map(|it| it.public_url.target.path());
         CacheKey {
-            host: authority.name_bytes(),
-            port: authority
-                .port()
-                .filter(|port| !matches!(*port, "80" | "443"))
-                .map_or(b"", str::as_bytes),
-            target: self.request.target.as_str().as_bytes(),
+            host: authority.raw().as_bytes(),
+            target: target.as_str().as_bytes(),
+            public_path: public_path.filter(|it| *it != target.path()).map_or(b"", str::as_bytes),
             forwarded: ForwardedKeyParts {
                 owner_id: self.owner_id,
-                scheme: self.scheme,
-                forwarded_host: self.forwarded_host,
-                forwarded_port: self.forwarded_port,
-                stripped_prefix: self.forwarded_prefix,
-                extra_headers: &self.extra_key_headers,
+                header_edits: self.arrival.map_or(0, |it| it.header_edits),
+                scheme,
+                forwarded_host,
+                forwarded_port,
+                stripped_prefix,
+                replaced_path,
+                extra_headers: &self.extra_key_parts,
             },
         }
     }
 
     /// Returns `true` if the request can be served from the cache at all.
     pub(super) fn can_use_cache(&self) -> bool {
-        matches!(self.request.method, Method::GET | Method::HEAD)
-            && !self.needs_upstream
-            && self.request.upgrade.is_none()
-            && self.request.body.is_empty()
+        !self.needs_upstream
     }
 
     /// Returns the request's cache directives.
@@ -173,10 +263,28 @@ impl<'a> RequestInfo<'a> {
         }
     }
 
-    /// Returns the facts that decide whether the response may be private to one user.
-    pub(super) fn privacy_flags(&self, connection: &ClientConnectionInfo) -> RequestPrivacyFlags {
-        let is_user_specific =
-            self.privacy_flags.is_user_specific || connection.has_connection_auth();
-        RequestPrivacyFlags { is_user_specific, ..self.privacy_flags }
+    pub(super) fn has_certificate(&self) -> bool {
+        self.connection.tls.as_ref().is_some_and(|tls| !tls.peer_certificates.is_empty())
     }
 }
+
+impl CacheClient for RequestInfo<'_> {
+    fn headers(&self) -> &HeaderList {
+        &self.request.headers
+    }
+
+    fn is_identified(&self) -> bool {
+        self.privacy_flags.is_identified
+    }
+
+    fn has_header_aliases(&self) -> bool {
+        self.has_header_aliases
+    }
+
+    fn input_value(&self, input: &ClientInput) -> Vec<u8> {
+        client_inputs::value(input, self.request, self.connection)
+    }
+}
+
+/// Room for a length and a second short part, which saves a reallocation.
+const KEY_PARTS_SLACK_BYTES: usize = 64;

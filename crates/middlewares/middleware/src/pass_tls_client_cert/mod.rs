@@ -8,7 +8,8 @@ mod info;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use exchange::{
-    ConnectionCacheKey, Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState,
+    ClientInput, ConnectionCacheKey, Exchange, InputEffect, Middleware, MiddlewareFlow,
+    MiddlewarePhases, Preview, StageState,
 };
 use http::header::{HeaderName, HeaderValue};
 use util::percent;
@@ -61,6 +62,11 @@ impl PassTlsClientCert {
 
 impl Middleware for PassTlsClientCert {
     fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> MiddlewareFlow {
+        if let Some(log) = &mut exchange.cache_notes.fetch_log {
+            for name in [X_FORWARDED_TLS_CLIENT_CERT, X_FORWARDED_TLS_CLIENT_CERT_INFO] {
+                log.record(ClientInput::Certificate, InputEffect::RequestHeader(name));
+            }
+        }
         let connection = &exchange.connection;
         let tls = connection.tls.as_ref();
         let Some(chain) = tls.map(|tls| &tls.peer_certificates).filter(|chain| !chain.is_empty())

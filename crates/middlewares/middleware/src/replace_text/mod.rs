@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use config::dynamic::ReplaceText as Settings;
 use exchange::{
-    Body, CachedEtags, EtagSuffix, Exchange, Middleware, MiddlewareFlow, Preview, RangeGuard,
-    Request, StageState,
+    Body, CachedEtags, EtagSuffix, Exchange, InputEffect, Middleware, MiddlewareFlow, Preview,
+    RangeGuard, Request, StageState,
 };
 use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, LAST_MODIFIED,
@@ -160,6 +160,9 @@ impl Middleware for ReplaceText {
         }
         if !is_rewritable {
             return state.range.on_unchanged_response(exchange);
+        }
+        if let Some(log) = &mut exchange.cache_notes.fetch_log {
+            self.replacements.iter().for_each(|it| it.report_inputs(log, &InputEffect::Response));
         }
         let request = state.request.as_mut();
         let replacements = with_original_request(exchange, request, |exchange| {

@@ -1,7 +1,7 @@
 //! Templates with request and response variables, such as `https://{host}{uri}`.
 
 use exchange::header_names::parse_name;
-use exchange::{Exchange, Request};
+use exchange::{ClientInput, Exchange, FetchLog, InputEffect, Request};
 use header_list::cookie;
 use http::header::{COOKIE, HeaderName};
 
@@ -97,6 +97,30 @@ impl VariableTemplate {
             )
         };
         self.0.iter().any(is_such)
+    }
+
+    /// Tells a cache which properties of the client the template reads, besides the URL.
+    #[cold]
+    pub(crate) fn report_inputs(&self, log: &mut FetchLog, effect: &InputEffect) {
+        for part in &self.0 {
+            let input = match part {
+                Part::Client | Part::Peer => ClientInput::Address,
+                Part::Port => ClientInput::Listener,
+                Part::Protocol | Part::TlsVersion | Part::TlsCipher => ClientInput::Protocol,
+                Part::Cookie(name) => ClientInput::Cookie(name.clone()),
+                Part::RequestHeader(name) => ClientInput::Header(name.clone()),
+                Part::Literal(_)
+                | Part::Host
+                | Part::Method
+                | Part::Path
+                | Part::Query
+                | Part::Scheme
+                | Part::Uri
+                | Part::Parameter(_)
+                | Part::ResponseHeader(_) => continue,
+            };
+            log.record(input, effect.clone());
+        }
     }
 
     /// Renders the template. Variables without a value expand to nothing.

@@ -161,6 +161,7 @@ impl Setup {
             stages: self.stages.clone().into(),
             target: RouteTarget::Service(Arc::clone(service)),
             tls_options: None,
+            has_later_cache: false,
             has_gateway_listener: false,
             sampler: Arc::default(),
             load: Default::default(),
