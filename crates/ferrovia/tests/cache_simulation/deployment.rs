@@ -89,7 +89,8 @@ impl Deployment {
         self.reload_count += 1;
         let cache = format!("cache-{}", self.cache_number);
         let options = json!({"purgeFrom": ["0.0.0.0/0"], "store": {"memory": {"limit": "4Mi"}}});
-        let rule = format!("Host(`unrelated-{}.test`)", self.reload_count);
+        let marker = format!("unrelated-{}.test", self.reload_count);
+        let rule = format!("Host(`{marker}`)");
         let mut http = json!({
             "routers": {"r": {"rule": rule, "entryPoints": ["web"], "service": "noop@internal"}},
             "services": {"error-pages": balancer("http", self.uncached.servers.http1)},
@@ -103,7 +104,8 @@ impl Deployment {
         }
         http = merge(http, site.objects(&self.cached, &[cache], revision));
         http = merge(http, site.objects(&self.uncached, &[], revision));
-        self.proxy.apply_file("r.yml", &format!("{:#}", json!({"http": http, "tls": self.tls})));
+        self.proxy.replace_file("r.yml", &format!("{:#}", json!({"http": http, "tls": self.tls})));
+        self.proxy.wait_for_response(&marker, "418");
         assert!(!self.proxy.generation().1, "the configuration is invalid: {site:?}");
     }
 

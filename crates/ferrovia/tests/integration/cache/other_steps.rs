@@ -81,7 +81,7 @@ fn explain_tells_why_a_response_is_not_stored() {
 fn check_explanation(stage: &Stage, path: &str, expected: &str) {
     let (url, api) = (format!("http://a.org{path}"), format!("http://{}", stage.site.api()));
     let output = ferrovia_command()
-        .args(["explain", &url, "--json", "--url", &api, "--token=s3cret"])
+        .args(["explain", &url, "--json", "--url", &api, "--oauth2-bearer=s3cret"])
         .output();
     let output = output.expect("the program runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
