@@ -13,10 +13,11 @@ use crate::{RouteTarget, Service};
 /// `settings` are those of the built-in equivalent if `configured` is a plugin.
 pub(super) fn of_middleware(configured: &Middleware, settings: &Middleware) -> CacheTraits {
     let Some(kind) = settings.kinds().next() else { return CacheTraits::default() };
-    // Limits, filters and retries leave a message as it is, or end the exchange.
+    // Limits, filters and retries leave a message as it is, or end the exchange. Compression does
+    // not change what a client sees.
     let edits_messages = !kind.is_stateful
         && settings.access_restriction() == AccessRestriction::AllClients
-        && !matches!(kind.name, "retry" | "buffering");
+        && !matches!(kind.name, "retry" | "buffering" | "compress");
     let header_edits = match &settings.headers {
         Some(it) => {
             let edits =
