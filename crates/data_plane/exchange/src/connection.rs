@@ -36,6 +36,8 @@ pub struct ClientConnectionInfo {
     /// Data plane state for the lifetime of the connection: upstream connections pinned by
     /// connection-based authentication.
     pub pinned_upstreams: OnceCell<Rc<dyn Any>>,
+    /// Whether this is a copy of a connection that has `pinned_upstreams`.
+    inherits_connection_auth: bool,
     cache: ConnectionCache,
 }
 
@@ -102,6 +104,7 @@ impl ClientConnectionInfo {
             tls,
             loop_count: None,
             pinned_upstreams: OnceCell::new(),
+            inherits_connection_auth: false,
             cache: ConnectionCache::default(),
         }
     }
@@ -114,7 +117,7 @@ impl ClientConnectionInfo {
             loop_count,
             own_proxies: self.own_proxies.clone(),
             is_client_unknown: self.is_client_unknown,
-            pinned_upstreams: self.pinned_upstreams.clone(),
+            inherits_connection_auth: self.has_connection_auth(),
             ..Self::new(self.peer, self.local, entry_point, self.tls.clone())
         }
     }
@@ -130,7 +133,7 @@ impl ClientConnectionInfo {
             is_client_unknown: self.is_client_unknown,
             own_proxies: self.own_proxies.clone(),
             loop_count: self.loop_count.clone(),
-            pinned_upstreams: self.pinned_upstreams.clone(),
+            inherits_connection_auth: self.has_connection_auth(),
             ..Self::new(peer, self.local, entry_point, self.tls.clone())
         }
     }
@@ -161,7 +164,7 @@ impl ClientConnectionInfo {
     /// Returns `true` if an upstream may have authenticated the connection rather than a single
     /// request.
     pub fn has_connection_auth(&self) -> bool {
-        self.pinned_upstreams.get().is_some()
+        self.inherits_connection_auth || self.pinned_upstreams.get().is_some()
     }
 
     /// Returns `true` if the connection must close, because its TLS options no longer admit it.
