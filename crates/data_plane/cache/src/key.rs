@@ -160,7 +160,11 @@ impl PartialEq for StoredKey {
 #[inline]
 fn strip_parts<'t>(mut joined: &'t [u8], parts: &[&[u8]]) -> Option<&'t [u8]> {
     for text in parts {
-        joined = joined.strip_prefix(*text)?.strip_prefix(b"\n")?;
+        // Most parts are empty, and a comparison is a call.
+        if !text.is_empty() {
+            joined = joined.strip_prefix(*text)?;
+        }
+        joined = joined.strip_prefix(b"\n")?;
     }
     Some(joined)
 }

@@ -264,7 +264,7 @@ impl<'s> ExchangeDriver<'s> {
     }
 
     /// Enters a router or service.
-    #[inline]
+    #[inline(always)]
     pub(super) fn enter_hop(&mut self, hop: RouteHop<'s>, exchange: &mut Exchange) {
         if exchange.request.extensions.is_some() {
             let cookies = &mut self.chain.sticky_cookies;

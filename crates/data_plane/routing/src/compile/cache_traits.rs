@@ -8,7 +8,7 @@ use config::dynamic::{AccessRestriction, Middleware};
 use exchange::{CacheTraits, Stage};
 use serde::Serialize;
 
-use crate::{RouteTarget, Service};
+use crate::{Route, RouteTarget, Service};
 
 /// `settings` are those of the built-in equivalent if `configured` is a plugin.
 pub(super) fn of_middleware(configured: &Middleware, settings: &Middleware) -> CacheTraits {
@@ -36,23 +36,33 @@ pub(super) fn of_middleware(configured: &Middleware, settings: &Middleware) -> C
 
 /// Returns `true` if a request can pass a middleware or a service before it reaches a cache.
 pub(super) fn has_later_cache(stages: &[Stage], target: &RouteTarget) -> bool {
-    has_cache(stages.get(1..).unwrap_or_default())
-        || match target {
-            RouteTarget::Service(service) => reaches_cache(service, &mut HashSet::new()),
-            RouteTarget::Children(index) => {
-                index.entries().any(|it| it.route.has_later_cache || has_cache(&it.route.stages))
-            }
+    match target {
+        RouteTarget::Service(service) => {
+            has_cache(stages.iter().chain(&service.stages).skip(1))
+                || has_cache_below(service, &mut HashSet::new())
         }
+        RouteTarget::Children(index) => {
+            let mut children = index.entries().map(|it| &it.route);
+            has_cache(stages.iter().skip(1))
+                || children.any(|child| child.has_later_cache || starts_with_cache(child))
+        }
+    }
 }
 
-fn reaches_cache(service: &Service, visited: &mut HashSet<*const Service>) -> bool {
-    let mut children = service.kind.responders();
-    has_cache(&service.stages)
-        || children.any(|child| visited.insert(Arc::as_ptr(child)) && reaches_cache(child, visited))
+fn starts_with_cache(route: &Route) -> bool {
+    has_cache(&route.stages)
+        || matches!(&route.target, RouteTarget::Service(service) if has_cache(&service.stages))
 }
 
-fn has_cache(stages: &[Stage]) -> bool {
-    stages.iter().any(|stage| stage.as_cache().is_some())
+fn has_cache_below(service: &Service, visited: &mut HashSet<*const Service>) -> bool {
+    service.kind.responders().any(|child| {
+        visited.insert(Arc::as_ptr(child))
+            && (has_cache(&child.stages) || has_cache_below(child, visited))
+    })
+}
+
+fn has_cache<'a>(stages: impl IntoIterator<Item = &'a Stage>) -> bool {
+    stages.into_iter().any(|stage| stage.as_cache().is_some())
 }
 
 fn fingerprint(settings: &impl Serialize) -> u64 {

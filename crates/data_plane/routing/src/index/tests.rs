@@ -20,6 +20,7 @@ pub(super) fn entry(name: &str, rule: &str, priority: Option<i64>) -> IndexedRou
             stages: Box::default(),
             target: RouteTarget::Children(RouterIndex::build(Vec::new())),
             tls_options: None,
+            has_later_cache: false,
             has_gateway_listener: false,
             sampler: Arc::default(),
             load: Default::default(),

@@ -15,7 +15,7 @@ pub(super) enum HeaderRole {
 }
 
 impl HeaderRole {
-    #[inline]
+    #[inline(always)]
     pub(super) fn of(name: &str) -> Option<Self> {
         Some(match name {
             "x-forwarded-proto" => Self::Forwarded(0),

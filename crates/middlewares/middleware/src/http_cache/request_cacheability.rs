@@ -14,8 +14,9 @@ use exchange::{
 };
 use header_list::HeaderList;
 use http::header::{
-    AUTHORIZATION, CACHE_CONTROL, COOKIE, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
-    IF_UNMODIFIED_SINCE, PRAGMA, RANGE,
+    ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, AUTHORIZATION, CACHE_CONTROL, COOKIE, IF_MATCH,
+    IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, PRAGMA, RANGE, REFERER,
+    UPGRADE_INSECURE_REQUESTS, USER_AGENT,
 };
 use http::{HeaderValue, Method};
 
@@ -131,6 +132,13 @@ impl<'a> RequestInfo<'a> {
                     info.privacy_flags.has_cookies |= !browser_check::has_only_pass_cookie(value)
                 }
                 AUTHORIZATION => info.privacy_flags.is_user_specific = true,
+                // They have no role, and checking their names would add 3 % to a browser's hit.
+                ACCEPT
+                | ACCEPT_ENCODING
+                | ACCEPT_LANGUAGE
+                | REFERER
+                | UPGRADE_INSECURE_REQUESTS
+                | USER_AGENT => {}
                 _ => info.inspect_header(name.as_str(), value.as_bytes()),
             }
         }
@@ -187,6 +195,8 @@ impl<'a> RequestInfo<'a> {
             }
             Some(HeaderRole::Forwarded(_) | HeaderRole::Keyed) => self.add_key_part(name, value),
             Some(HeaderRole::Identity) => self.privacy_flags.is_identified = true,
+            // Each request has these two.
+            None if matches!(name, "x-real-ip" | "x-forwarded-server") => {}
             None if may_be_alias(name) => self.inspect_header_alias(name, value),
             None => {}
         }
