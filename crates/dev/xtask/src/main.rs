@@ -56,7 +56,7 @@ usage: cargo xtask <command>; each has a --help
   faults        inject upstream, client and resource faults
   chaos         run a cluster of real processes under random faults
   sites         run drills on the reference deployments, with real engines
-  simulate      run many seeds of the simulations of clusters and of outages
+  simulate      run many seeds of the simulations: clusters, outages, namespaces and caches
   conformance   run h2spec against Ferrovia and other proxies
   tidy          check the rules in ARCHITECTURE.md and all documentation links
 ";

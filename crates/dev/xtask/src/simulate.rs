@@ -1,4 +1,4 @@
-//! `cargo xtask simulate`: runs many seeds of the simulations of replication, edits and outages.
+//! `cargo xtask simulate`: runs many seeds of the simulations, which tests run with a few.
 
 use std::time::Instant;
 
@@ -8,55 +8,91 @@ use crate::cli_args::Options;
 use crate::external_programs::cargo_command;
 
 pub(crate) const USAGE: &str = "\
-usage: cargo xtask simulate [--seeds N] [--edit-seeds N] [--site-days N] [--only LIST] [--seed S]
+usage: cargo xtask simulate [--only LIST] [--seed S] [--seeds N] [--edit-seeds N] [--site-days N]
+                            [--clusters N] [--cached-sites N]
 
-Runs tests/simulation of the crates replication and availability. A failure prints its seed.
+Runs the simulations. A failure prints its seed. With --seed, each count defaults to 1.
 
-  --seeds N        seeds for the replicated store; default 100000, or 1 with --seed
-  --edit-seeds N   seeds for concurrent edits; default 3000, or 1 with --seed
-  --site-days N    seeds for site status and alerts; default 10000, or 1 with --seed
-  --only LIST      any of writes, edits and sites; default all
-  --seed S         the first seed; default 0
+  --only LIST        any of writes, edits, sites, namespaces and cache; default all
+  --seed S           the first seed; default 0
+  --seeds N          writes: seeds for the replicated store; default 100000
+  --edit-seeds N     edits: seeds for concurrent edits; default 3000
+  --site-days N      sites: seeds for site status and alerts; default 10000
+  --clusters N       namespaces: seeds for shared Kubernetes clusters; default 2000
+  --cached-sites N   cache: seeds for sites with and without a cache; default 1000
 ";
+
+/// A test that reads its seeds from `SIMULATION_SEEDS`, and prints a summary.
+struct Simulation {
+    name: &'static str,
+    /// The option for the number of seeds, and its default.
+    count: (&'static str, u64),
+    package: &'static str,
+    target: &'static str,
+    test: &'static str,
+}
+
+const SIMULATIONS: [Simulation; 5] = [
+    Simulation {
+        name: "writes",
+        count: ("--seeds", 100_000),
+        package: "replication",
+        target: "simulation",
+        test: "clusters_converge_and_keep_acknowledged_writes",
+    },
+    Simulation {
+        name: "edits",
+        count: ("--edit-seeds", 3000),
+        package: "replication",
+        target: "simulation",
+        test: "clusters_converge_and_keep_acknowledged_edits",
+    },
+    Simulation {
+        name: "sites",
+        count: ("--site-days", 10_000),
+        package: "availability",
+        target: "simulation",
+        test: "outages_are_reported_once",
+    },
+    Simulation {
+        name: "namespaces",
+        count: ("--clusters", 2000),
+        package: "ferrovia",
+        target: "namespace_isolation",
+        test: "generated_clusters_keep_the_guarantees",
+    },
+    Simulation {
+        name: "cache",
+        count: ("--cached-sites", 1000),
+        package: "ferrovia",
+        target: "cache_simulation",
+        test: "cache_never_changes_what_a_visitor_gets",
+    },
+];
 
 pub(crate) fn run(mut options: Options) -> Result<()> {
     let seed = options.take_seed()?;
-    let writes = options.take_number("--seeds", seed.map_or(100_000, |_| 1), u64::MAX)?;
-    let edits = options.take_number("--edit-seeds", seed.map_or(3000, |_| 1), u64::MAX)?;
-    let days = options.take_number("--site-days", seed.map_or(10_000, |_| 1), u64::MAX)?;
-    let selected = options.take_list(
-        "--only",
-        "simulation",
-        &["writes", "edits", "sites"],
-        |item, name| item == name,
-    )?;
-    options.finish()?;
-    let first = seed.unwrap_or_default();
-    for name in selected {
-        match name {
-            "writes" => simulate(
-                "replication",
-                "clusters_converge_and_keep_acknowledged_writes",
-                first,
-                writes,
-            )?,
-            "edits" => simulate(
-                "replication",
-                "clusters_converge_and_keep_acknowledged_edits",
-                first,
-                edits,
-            )?,
-            _ => simulate("availability", "outages_are_reported_once", first, days)?,
+    let names = SIMULATIONS.each_ref().map(|simulation| simulation.name);
+    let selected = options.take_list("--only", "simulation", &names, |item, name| item == name)?;
+    let mut runs = Vec::new();
+    for simulation in &SIMULATIONS {
+        let (option, default) = simulation.count;
+        let count = options.take_number(option, seed.map_or(default, |_| 1), u64::MAX)?;
+        if selected.contains(&simulation.name) {
+            runs.push((simulation, count));
         }
     }
-    Ok(())
+    options.finish()?;
+    let first = seed.unwrap_or_default();
+    runs.into_iter().try_for_each(|(simulation, count)| simulate(simulation, first, count))
 }
 
-fn simulate(package: &str, test: &str, first: u64, count: u64) -> Result<()> {
+fn simulate(simulation: &Simulation, first: u64, count: u64) -> Result<()> {
+    let Simulation { package, target, test, .. } = *simulation;
     let end = first.checked_add(count).context("option --seed: the last seed is too large")?;
     let started = Instant::now();
     let output = cargo_command()
-        .args(["test", "--quiet", "--package", package, "--test", "simulation", "--"])
+        .args(["test", "--quiet", "--package", package, "--test", target, "--"])
         .args([test, "--nocapture"])
         .env("SIMULATION_SEEDS", format!("{first}..{end}"))
         .stderr(std::io::stderr())
