@@ -234,6 +234,7 @@ fn new_exchange(connection: &Rc<ClientConnectionInfo>, request: Request) -> Exch
         failure: None,
         retry_budget: None,
         guard_count: 0,
+        cache_notes: Default::default(),
         subrequest_client: Rc::new(AuthServer),
         started_at: Instant::now(),
         record: Box::default(),
