@@ -15,6 +15,7 @@ pub(crate) fn walk<'s>(
     trusts_peer: bool,
 ) -> (Vec<String>, Option<&'s Service>) {
     let mut host = PreviewHost { service, trusts_peer, steps: Vec::new(), forwarded_request: None };
+    service.server.offer_conditions(exchange);
     nginx::now_or_never(service.server.serve(exchange, &mut host, SystemTime::now));
     let Some((next, request)) = host.forwarded_request else { return (host.steps, None) };
     exchange.request = request;

@@ -23,6 +23,9 @@ pub struct EntryUrl {
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
 pub enum UrlRole {
     Page,
+    /// A page after the rewrites behind the cache. A write to this URL may take another route, so
+    /// only a `Location` or a purge means the page.
+    Upstream,
     /// A script that many pages are rewritten to. Only a purge removes them all by this URL.
     Script,
 }

@@ -4,12 +4,15 @@
 //! [`RequestArrival`] keeps the client's. Later steps do not run on a hit, so they report in a
 //! [`FetchLog`] what they have read from the client, and which responses they have received.
 
+use std::cell::Cell;
+use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use header_list::HeaderList;
 use http::{HeaderName, StatusCode};
 
-use crate::{Authority, Exchange, Request, RequestTarget, Response, Stage};
+use crate::{Authority, ClientConnectionInfo, Exchange, Request, RequestTarget, Response, Stage};
 
 /// See [`Exchange::cache_notes`]. It stays empty on a route without a cache.
 #[derive(Default)]
@@ -89,7 +92,20 @@ pub enum ClientInput {
     ConnectionLogin,
     /// Anything, such as a rate limit's counter.
     Unknown,
+    Test(InputTest),
 }
+
+/// A condition on an input. Clients with different cookies may well take the same branch.
+#[derive(Clone)]
+pub struct InputTest {
+    pub source: Box<ClientInput>,
+    /// The address of the condition, which `outcome` keeps alive.
+    pub id: usize,
+    pub outcome: Arc<TestFunction>,
+}
+
+/// Returns bytes that are equal for clients with the same outcome.
+type TestFunction = dyn Fn(&Request, &ClientConnectionInfo) -> Vec<u8> + Send + Sync;
 
 /// The part of an exchange that a step has derived from a [`ClientInput`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,6 +123,9 @@ pub struct OriginResponse {
     pub headers: HeaderList,
     /// The URL that was requested.
     pub url: RequestUrl,
+    pub request_headers: HeaderList,
+    /// Set if the operator has told caches to ignore its `Vary`.
+    pub is_vary_ignored: Cell<bool>,
 }
 
 impl CacheNotes {
@@ -193,6 +212,8 @@ impl FetchLog {
             status: response.status,
             headers: response.headers.clone(),
             url: RequestUrl::of(request),
+            request_headers: request.headers.clone(),
+            is_vary_ignored: Cell::new(false),
         });
         response.guards.push(Box::new(Rc::clone(&origin)));
         self.responses.push(origin);
@@ -204,6 +225,20 @@ impl OriginResponse {
     pub fn is_source_of(&self, response: &Response) -> bool {
         let mut marks = response.guards.iter().filter_map(|it| it.downcast_ref::<Rc<Self>>());
         marks.any(|mark| std::ptr::eq(&**mark, self))
+    }
+}
+
+impl PartialEq for InputTest {
+    fn eq(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
+}
+
+impl Eq for InputTest {}
+
+impl fmt::Debug for InputTest {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.source.fmt(formatter)
     }
 }
 

@@ -67,7 +67,7 @@ pub use self::bandwidth::{BandwidthBuckets, ByteBucket, ByteGrant};
 pub use self::body::{Body, BodyError, BodyFrame, BodyStream, BufferOutcome};
 pub use self::cache_notes::{
     CacheNotes, CacheTraits, ClientInput, Dependency, FetchLog, FetchLogPosition, InputEffect,
-    OriginResponse, RequestArrival, RequestUrl,
+    InputTest, OriginResponse, RequestArrival, RequestUrl,
 };
 pub use self::cgi::CgiScript;
 pub use self::client_ip_parsing::{parse_address, parse_ignoring_port};

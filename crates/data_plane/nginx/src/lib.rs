@@ -8,7 +8,7 @@
 //! Start at `run/phases.rs`, which runs a request.
 //!
 //! - Parser and compiler: `parse.rs`, `compile/`, `tree.rs`
-//! - What a cache learns about the client: `run/client_inputs.rs`
+//! - What a cache learns about the client: `run/client_inputs.rs`, `run/client_tests.rs`
 //! - Locations that skip the interpreter: `run/direct_pass.rs`
 //! - I/O of the `nginx` service: `crates/data_plane/proxy/src/http/nginx_host.rs`
 //! - ingress-nginx snippets: `crates/middlewares/middleware/src/ingress_nginx/snippet/` drives

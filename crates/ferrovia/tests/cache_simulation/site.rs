@@ -75,7 +75,12 @@ impl Site {
         beta.truncate(1);
         beta.extend_from_slice(&main);
         reloaded.truncate(1);
-        reloaded.extend(behind.iter().skip(random.usize(..2)));
+        // A change to `errors` applies only as the cached responses expire.
+        let may_change =
+            |it: &Middleware| !matches!(it, Middleware::Errors | Middleware::ErrorsWithLifetime);
+        reloaded.retain(may_change);
+        let drops_first = random.bool() && behind.first().is_some_and(may_change);
+        reloaded.extend(behind.iter().skip(drops_first.into()));
         let mut site = Self {
             entry,
             service,
@@ -246,8 +251,10 @@ const OTHER_SERVICES: [Service; 7] = [
     Service::Failover,
 ];
 
-const PROXY_DIRECTIVES: [&str; 7] = [
+const PROXY_DIRECTIVES: [&str; 9] = [
     "",
+    "if ($http_cookie ~ user=(a..)) { set $client $1; } proxy_set_header X-Client $client;",
+    "if ($remote_addr = 192.0.2.3) { set $client eve; } proxy_set_header X-Client $client;",
     "proxy_set_header Host $host; proxy_set_header X-Client $remote_addr;",
     "set $client $cookie_user; proxy_set_header X-Client $client;",
     "if ($http_accept_language = de) { set $client german; } proxy_set_header X-Client $client;",

@@ -18,6 +18,8 @@ pub(super) struct InputTracker {
     pending: Vec<ClientInput>,
     /// Those of the defined variables, by index.
     by_variable: Vec<(usize, ClientInput)>,
+    /// Those of the numbered captures.
+    of_captures: Vec<ClientInput>,
     /// Whether an upstream gets a value that derives from the client's certificate.
     pub(super) passes_certificate: bool,
 }
@@ -55,6 +57,17 @@ impl InputTracker {
         }
     }
 
+    /// Makes the pending inputs those of the numbered captures.
+    #[cold]
+    pub(super) fn on_match(&mut self) {
+        self.of_captures.clone_from(&self.pending);
+    }
+
+    #[cold]
+    pub(super) fn on_capture_read(&mut self) {
+        self.add_pending(self.of_captures.clone());
+    }
+
     fn add_pending(&mut self, inputs: impl IntoIterator<Item = ClientInput>) {
         for input in inputs {
             if !self.pending.contains(&input) {
@@ -83,6 +96,28 @@ impl Run<'_> {
         }
     }
 
+    /// Returns a mark for [`Self::narrow_inputs`].
+    #[inline]
+    pub(super) fn pending_input_count(&self) -> usize {
+        self.state.inputs.as_ref().map_or(0, |tracker| tracker.pending.len())
+    }
+
+    /// Replaces the inputs that were read since a mark with the test that was their only use.
+    #[inline]
+    pub(super) fn narrow_inputs(
+        &mut self,
+        mark: usize,
+        test: impl FnOnce(&Self) -> Option<ClientInput>,
+    ) {
+        if self.state.inputs.is_some()
+            && let Some(test) = test(self)
+            && let Some(tracker) = &mut self.state.inputs
+        {
+            tracker.pending.truncate(mark);
+            tracker.add_pending([test]);
+        }
+    }
+
     /// Drops the pending inputs, whose value has no effect by itself.
     #[inline]
     pub(super) fn discard_inputs(&mut self) {
@@ -105,12 +140,14 @@ impl Run<'_> {
                 tracker.on_set(*index);
             }
         }
-        tracker.pending.clear();
+        // The block may also add headers, and the few outcomes of a test cost few hits.
+        tracker.pending.retain(|input| matches!(input, ClientInput::Test(_)));
+        self.settle_inputs();
     }
 }
 
 /// Returns `None` for a variable that the cache key covers, or that does not depend on the client.
-fn input_of(variable: &Variable) -> Option<ClientInput> {
+pub(super) fn input_of(variable: &Variable) -> Option<ClientInput> {
     use Variable as V;
     Some(match variable {
         V::Header(name) => ClientInput::Header(HeaderName::from_bytes(name.as_bytes()).ok()?),

@@ -17,11 +17,13 @@ impl Run<'_> {
         let value = match &self.server.variables[index] {
             Definition::Unset(variable) => return self.write_variable(variable, out),
             Definition::Map(map) if map.is_volatile => {
-                return out.put_slice(&self.evaluate_map(map));
+                return out.put_slice(&self.evaluate_map(index, map));
             }
-            Definition::Map(map) => self.evaluate_map(map),
+            Definition::Map(map) => self.evaluate_map(index, map),
             Definition::Geo { source, networks, default } => {
+                let mark = self.pending_input_count();
                 let address = String::from_utf8_lossy(&self.evaluate(source)).parse::<IpAddr>();
+                self.narrow_inputs(mark, |run| run.definition_test(index));
                 let address = address.unwrap_or(Ipv4Addr::BROADCAST.into());
                 let found = networks.iter().find(|(network, _)| network.contains(address));
                 found.map_or(default, |(_, value)| value).clone()
@@ -35,7 +37,8 @@ impl Run<'_> {
         self.set_variable(index, value);
     }
 
-    fn evaluate_map(&mut self, map: &Map) -> Bytes {
+    fn evaluate_map(&mut self, index: usize, map: &Map) -> Bytes {
+        let mark = self.pending_input_count();
         let mut source = self.evaluate(&map.source);
         if map.has_hostnames && source.ends_with(b".") {
             source.truncate(source.len() - 1);
@@ -45,6 +48,7 @@ impl Run<'_> {
         let found = (map.exact.get(&key))
             .or_else(|| Some(&map.wildcards.iter().find(|it| matches_hostname(&it.0, &key))?.1))
             .or_else(|| Some(&regexes.iter().find(|it| self.match_and_capture(it.0, &source))?.1));
+        self.narrow_inputs(mark, |run| run.definition_test(index));
         self.evaluate(found.unwrap_or(&map.default))
     }
 

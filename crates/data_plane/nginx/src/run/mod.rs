@@ -3,6 +3,7 @@
 
 mod access;
 mod client_inputs;
+mod client_tests;
 mod direct_pass;
 mod error_pages;
 mod files;

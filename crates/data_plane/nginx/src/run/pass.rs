@@ -281,7 +281,7 @@ impl<'a> Run<'a> {
             let value = self.evaluate(&param.value);
             self.report_inputs(|| match (&param.overridden_header, &*param.name) {
                 (Some(header), _) => InputEffect::RequestHeader(header.clone()),
-                (None, "SCRIPT_FILENAME") => InputEffect::Response,
+                (None, name) if RESOURCE_PARAMS.contains(&name) => InputEffect::Response,
                 (None, _) => InputEffect::Upstream,
             });
             if &*param.name == "SCRIPT_FILENAME" {
@@ -308,3 +308,14 @@ impl<'a> Run<'a> {
 
 /// A longer body is streamed, so only one upstream can get it.
 const REPLAY_BYTES_MAX: u64 = 1 << 20;
+/// The CGI variables that name the resource, which an application reads without `Vary`.
+const RESOURCE_PARAMS: [&str; 8] = [
+    "DOCUMENT_ROOT",
+    "DOCUMENT_URI",
+    "PATH_INFO",
+    "QUERY_STRING",
+    "REQUEST_URI",
+    "SCRIPT_FILENAME",
+    "SCRIPT_NAME",
+    "SERVER_NAME",
+];

@@ -31,6 +31,7 @@ impl Run<'_> {
                 self.settle_inputs();
                 let holds =
                     self.evaluate_condition(condition, &progress, host).await != *is_negated;
+                self.narrow_inputs(0, |run| run.condition_test(condition));
                 self.take_condition_inputs(inner);
                 self.abort_if_failed()?;
                 host.trace(format_args!("line {line}: the condition is {holds}"));

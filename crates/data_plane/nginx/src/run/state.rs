@@ -215,6 +215,9 @@ impl<'a> Run<'a> {
         if !self.test_regex(pattern, subject) {
             return false;
         }
+        if let Some(tracker) = &mut self.state.inputs {
+            tracker.on_match();
+        }
         let mut captures = Captures { pattern, subject: subject.clone(), groups: None };
         for &(group, variable) in &self.server.patterns[pattern].group_variables {
             let value = captures.group(self.server, group).unwrap_or_default();

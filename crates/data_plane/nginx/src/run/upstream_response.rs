@@ -16,6 +16,13 @@ impl Run<'_> {
     pub(super) fn on_upstream_response(&mut self, settings: &UpstreamSettings) -> Flow {
         let status = self.exchange.response.status;
         self.state.current.upstream_status = Some(status);
+        if let Some(log) = &self.exchange.cache_notes.fetch_log
+            && settings.ignored_headers.iter().any(|name| name == "vary")
+        {
+            let origins =
+                log.responses.iter().filter(|it| it.is_source_of(&self.exchange.response));
+            origins.for_each(|origin| origin.is_vary_ignored.set(true));
+        }
         if self.server.reads_upstream_headers {
             self.state.current.upstream_headers = self.exchange.response.headers.clone();
         }

@@ -62,6 +62,9 @@ impl Run<'_> {
     }
 
     pub(super) fn capture_group(&mut self, number: usize) -> &[u8] {
+        if let Some(tracker) = &mut self.state.inputs {
+            tracker.on_capture_read();
+        }
         let captures = self.state.current.captures.as_mut();
         captures.and_then(|it| it.group(self.server, number)).unwrap_or_default()
     }

@@ -83,6 +83,7 @@ impl<'s> ExchangeDriver<'s> {
                 check: None,
             };
             let (server, clock) = (&service.server, SystemTime::now);
+            server.offer_conditions(exchange);
             let earlier_count =
                 exchange.cache_notes.fetch_log.as_ref().map(|it| it.responses.len());
             match pending {

@@ -14,10 +14,10 @@ use crate::{Route, RouteTarget, Service};
 pub(super) fn of_middleware(configured: &Middleware, settings: &Middleware) -> CacheTraits {
     let Some(kind) = settings.kinds().next() else { return CacheTraits::default() };
     // Limits, filters and retries leave a message as it is, or end the exchange. Compression does
-    // not change what a client sees.
+    // not change what a client sees, and an error page added in an outage must not cost the stale pages.
     let edits_messages = !kind.is_stateful
         && settings.access_restriction() == AccessRestriction::AllClients
-        && !matches!(kind.name, "retry" | "buffering" | "compress");
+        && !matches!(kind.name, "retry" | "buffering" | "compress" | "errors");
     let header_edits = match &settings.headers {
         Some(it) => {
             let edits =

@@ -59,6 +59,60 @@ fn error_page_is_cached_only_if_the_error_is() {
 }
 
 #[test]
+fn single_page_application_behind_errors_keeps_its_hits() {
+    let errors = json!({"errors": {
+        "status": ["404"], "service": "s", "query": "/index.html", "statusRewrites": {"404": 200},
+    }});
+    let stage = start(&["fast", "other"], &errors, vec![reply("/route", 404, &[]), good(&[])]);
+    stage.check("/route", "MISS");
+    stage.check("/route", "HIT");
+}
+
+#[test]
+fn write_to_a_rewritten_url_keeps_the_other_pages() {
+    let stage = start(&["fast", "other"], &json!({"replacePath": {"path": "/"}}), vec![good(&[])]);
+    stage.check("/a", "MISS");
+    stage.send("POST", "/", "");
+    stage.check("/a", "HIT");
+}
+
+#[test]
+fn empty_certificate_header_identifies_no_user() {
+    let stage = start(&["fast"], &Value::Null, vec![good(&[])]);
+    let send = |subject| stage.send("GET", "/", &format!("SSL-Client-Subject-DN: {subject}\r\n")).1;
+    assert_eq!(["", "(null)", "CN=ann"].map(send), ["MISS", "HIT", "BYPASS"]);
+}
+
+#[test]
+fn ignored_parameters_do_not_count_in_a_header_with_the_url() {
+    let header = json!({"headers": {"setRequestHeaders": {"X-Original-Uri": "{uri}"}}});
+    let stage = start(&["other", "fast"], &header, vec![good(&[])]);
+    stage.check("/?utm=1", "MISS");
+    stage.check("/?utm=2", "HIT");
+}
+
+#[test]
+fn nginx_block_shares_a_response_among_clients_that_it_treats_alike() {
+    let check = |top: &str, location: &str, vary: &str, expected: [&str; 3]| {
+        let config =
+            format!("{top} server {{ location / {{ proxy_pass http://app; {location} }} }}");
+        let upstreams = json!([{"address": "http://app", "service": "s"}]);
+        let block = json!({"nginx": {"config": config, "upstreams": upstreams}});
+        let stage = start_with(&["fast"], &Value::Null, &block, vec![good(&[vary])]);
+        let send = |cookie| stage.send("GET", "/", &format!("Cookie: {cookie}\r\n")).1;
+        assert_eq!(["id=1", "id=2", "id=3; admin=1"].map(send), expected, "{location}");
+    };
+    let (by_branch, for_all) = (["MISS", "HIT", "MISS"], ["MISS", "HIT", "HIT"]);
+    check("", "if ($http_cookie ~ admin) { add_header X-Admin 1; }", "Vary: Accept", by_branch);
+    let map = "map $http_cookie $role { ~admin admin; default guest; }";
+    check(map, "proxy_set_header X-Role $role;", "Vary: X-Role", by_branch);
+    check("", "if ($remote_addr = 192.0.2.1) { return 503; }", "Vary: Accept", for_all);
+    check("", "proxy_set_header Cookie ''; proxy_hide_header Vary;", "Vary: Cookie", for_all);
+    check("", "proxy_ignore_headers Vary; proxy_hide_header Vary;", "Vary: Cookie", for_all);
+    check("", "proxy_hide_header Vary;", "Vary: Cookie", ["MISS"; 3]);
+}
+
+#[test]
 fn denial_by_a_later_filter_is_not_cached() {
     let filter = json!({"blockpath": {"regex": ["^/"]}});
     let stage = start(&["fast", "other"], &filter, vec![good(&[])]);
@@ -94,13 +148,20 @@ fn reply(path: &str, status: u16, headers: &[&str]) -> MockReply {
 }
 
 fn start(middlewares: &[&str], other: &Value, reply: Vec<MockReply>) -> Stage {
+    start_with(middlewares, other, &json!({"weighted": {"services": [{"name": "s"}]}}), reply)
+}
+
+fn start_with(middlewares: &[&str], other: &Value, outer: &Value, reply: Vec<MockReply>) -> Stage {
     let spec = UpstreamSpec { name: "a".to_owned(), reply, ..Default::default() };
     let server = MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an upstream");
-    let cache = json!({"purgeFrom": ["127.0.0.1"], "defaultTtlByCode": {"403": "1m"}});
+    let url = format!("http://{}", server.address());
+    let cache = json!({
+        "purgeFrom": ["127.0.0.1"], "defaultTtlByCode": {"403": "1m"}, "ignoreQueryParameters": ["utm"],
+    });
     let routes = json!({"http": {
-        "routers": {"r": {"rule": "Host(`a.org`)", "service": "s", "middlewares": middlewares}},
+        "routers": {"r": {"rule": "Host(`a.org`)", "service": "outer", "middlewares": middlewares}},
         "middlewares": {"fast": {"httpCache": cache}, "other": other},
-        "services": {"s": {"loadBalancer": {"servers": [{"url": format!("http://{}", server.address())}]}}},
+        "services": {"outer": outer, "s": {"loadBalancer": {"servers": [{"url": url}]}}},
     }});
     let proxy = ferrovia().api(json!({"token": "s3cret"})).routes(&format!("{routes:#}"));
     Stage { site: proxy.start(), server }

@@ -25,7 +25,11 @@ pub(super) fn select(
         if let Some(reason) = refusal(input) {
             return Err(reason);
         }
-        match input {
+        let source = if let ClientInput::Test(test) = input { &test.source } else { input };
+        match source {
+            ClientInput::Address if dependencies.iter().any(replaces_address) => {
+                return Err(UncacheableReason::Address);
+            }
             ClientInput::Header(name) => varied.push(name.clone()),
             ClientInput::Cookie(_) => varied.push(COOKIE),
             _ => {}
@@ -43,6 +47,12 @@ pub(super) fn refusal(input: &ClientInput) -> Option<UncacheableReason> {
         ClientInput::Unknown => Some(UncacheableReason::LaterStep),
         _ => None,
     }
+}
+
+/// Returns `true` if a later middleware has found another client address than the cache sees.
+fn replaces_address(Dependency { input, effect }: &Dependency) -> bool {
+    *input == ClientInput::Unknown
+        && matches!(effect, InputEffect::RequestHeader(name) if name == "x-real-ip")
 }
 
 fn affects_response(Dependency { input, effect }: &Dependency, varied: &[HeaderName]) -> bool {
@@ -97,6 +107,13 @@ pub(super) fn value(
         ClientInput::Certificate => {
             tls.and_then(|tls| tls.peer_certificates.first()).cloned().unwrap_or_default()
         }
+        ClientInput::Test(test) => match &*test.source {
+            // The step may or may not read an alias.
+            ClientInput::Header(name) if cache::has_alias(&request.headers, name) => {
+                value(&test.source, request, connection)
+            }
+            _ => (test.outcome)(request, connection),
+        },
         // `select` rejects them.
         ClientInput::Address | ClientInput::ConnectionLogin | ClientInput::Unknown => Vec::new(),
     }

@@ -12,6 +12,8 @@ pub(super) enum HeaderRole {
     Keyed,
     /// Authentication layers in front of the cache identify the user with these headers.
     Identity,
+    /// Proxies that terminate TLS send these headers also for clients without a certificate.
+    Certificate,
 }
 
 impl HeaderRole {
@@ -43,8 +45,6 @@ impl HeaderRole {
             | "remote-groups"
             | "remote-name"
             | "remote-user"
-            | "ssl-client-cert"
-            | "ssl-client-subject-dn"
             | "x-auth-request-access-token"
             | "x-auth-request-email"
             | "x-auth-request-user"
@@ -55,6 +55,7 @@ impl HeaderRole {
             | "x-forwarded-tls-client-cert-info"
             | "x-forwarded-user"
             | "x-webauth-user" => Self::Identity,
+            "ssl-client-cert" | "ssl-client-subject-dn" => Self::Certificate,
             _ => return None,
         })
     }

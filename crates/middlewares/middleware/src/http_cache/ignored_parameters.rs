@@ -26,6 +26,13 @@ impl IgnoredParameters {
     }
 
     pub(super) fn remove_from(&self, request: &mut Request) {
+        // These headers repeat the URL, and are part of the key.
+        for name in ["x-forwarded-uri", "x-original-uri", "x-original-url"] {
+            let stripped = request.headers.get(name).and_then(|it| self.strip(it.to_str().ok()?));
+            if let Some(Ok(value)) = stripped.map(HeaderValue::try_from) {
+                request.headers.insert(name, value);
+            }
+        }
         // The client's spelling has them too, and no longer applies.
         if let Some(extensions) = &mut request.extensions {
             extensions.client_target.take_if(|it| self.strip(it.normalized.as_str()).is_some());

@@ -86,7 +86,7 @@ fn purge_url(cache: &SharedCache, info: &RequestInfo<'_>) -> (usize, Vec<PurgeSe
     let urls = cache.request_urls(info);
     let (mut count, mut selectors) = (0, Vec::new());
     for target in urls.pages() {
-        for role in [UrlRole::Page, UrlRole::Script] {
+        for role in [UrlRole::Page, UrlRole::Upstream, UrlRole::Script] {
             count += urls
                 .on_each_host(role, target)
                 .map(|it| cache.store.invalidate(&it))

@@ -194,7 +194,9 @@ impl<'a> RequestInfo<'a> {
                 self.forwarded[slot] = Some(value);
             }
             Some(HeaderRole::Forwarded(_) | HeaderRole::Keyed) => self.add_key_part(name, value),
-            Some(HeaderRole::Identity) => self.privacy_flags.is_identified = true,
+            Some(role @ (HeaderRole::Identity | HeaderRole::Certificate)) => {
+                self.inspect_identity(role, value)
+            }
             // Each request has these two.
             None if matches!(name, "x-real-ip" | "x-forwarded-server") => {}
             None if may_be_alias(name) => self.inspect_header_alias(name, value),
@@ -214,11 +216,20 @@ impl<'a> RequestInfo<'a> {
         match HeaderRole::of(&plain) {
             // The upstream decides which spellings it reads, so each has its own responses.
             Some(HeaderRole::Forwarded(_) | HeaderRole::Keyed) => self.add_key_part(name, value),
-            Some(HeaderRole::Identity) => self.privacy_flags.is_identified = true,
+            Some(role @ (HeaderRole::Identity | HeaderRole::Certificate)) => {
+                self.inspect_identity(role, value)
+            }
             // The upstream may compress for it without sending `Vary`.
             None if plain == "accept-encoding" => self.add_key_part(name, value),
             None => {}
         }
+    }
+
+    fn inspect_identity(&mut self, role: HeaderRole, value: &[u8]) {
+        // Apache httpd writes `(null)` for a variable without a value.
+        self.privacy_flags.is_identified |= !matches!(value, b"" | b"(null)");
+        // Even without a name, the request has passed authentication.
+        self.privacy_flags.is_user_specific |= matches!(role, HeaderRole::Identity);
     }
 
     /// Adds a part. Its length keeps a value from passing for several parts.

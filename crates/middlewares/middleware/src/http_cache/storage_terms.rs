@@ -57,11 +57,17 @@ impl SharedCache {
         let mut hidden = self.apply_replaced_responses(later, response, privacy, &mut freshness)?;
         let mut varied = cache::vary_names(&response.headers).ok_or(UncacheableReason::Vary)?;
         // A later step may have overwritten the upstream's `Vary`.
-        if let Some(origin) = later.origin_of(response) {
+        let origin = later.origin_of(response).filter(|it| !it.is_vary_ignored.get());
+        if let Some(origin) = origin {
             hidden.extend(cache::vary_names(&origin.headers).ok_or(UncacheableReason::Vary)?);
         }
         hidden.retain(|name| !varied.contains(name));
         varied.extend_from_slice(&hidden);
+        // A step that removes a header does so for all clients, or reports what it depends on.
+        hidden.retain(|name| {
+            !info.request.headers.contains_key(name)
+                || later.responses.iter().any(|it| it.request_headers.contains_key(name))
+        });
         if varied.iter().any(|name| is_ambiguous(info.request, name)) {
             return Err(UncacheableReason::Vary);
         }
@@ -102,12 +108,16 @@ impl SharedCache {
         privacy: RequestPrivacyFlags,
         freshness: &mut FreshnessRules,
     ) -> Result<Vec<HeaderName>, UncacheableReason> {
-        let is_served = later.origin_of(response).is_some() && !is_error(response.status);
+        let has_origin = later.origin_of(response).is_some();
         let has_lifetime =
             [CACHE_CONTROL, EXPIRES].iter().any(|it| response.headers.contains_key(it));
         let mut varied = Vec::new();
         for replaced in later.responses.iter().filter(|it| !it.is_source_of(response)) {
             let OriginResponse { status, headers, .. } = &**replaced;
+            // An error page that turns 404 into a success is a single-page application's fallback.
+            let is_served =
+                !is_error(response.status) && (has_origin || *status == StatusCode::NOT_FOUND);
+            freshness.has_foreign_validators |= is_error(*status) && !has_origin;
             // An outage is the same for all clients, and a retry or a fallback has covered it.
             if is_served && status.is_server_error() {
                 freshness.has_foreign_validators = true;
@@ -122,7 +132,9 @@ impl SharedCache {
                 }
                 _ => {}
             }
-            varied.extend(cache::vary_names(headers).ok_or(UncacheableReason::Replaced)?);
+            if !replaced.is_vary_ignored.get() {
+                varied.extend(cache::vary_names(headers).ok_or(UncacheableReason::Replaced)?);
+            }
         }
         Ok(varied)
     }

@@ -28,11 +28,11 @@ impl SharedCache {
         responses: &[Rc<OriginResponse>],
     ) -> Vec<EntryUrl> {
         let mut urls = self.request_urls(info);
-        responses.iter().for_each(|response| urls.add_url(&response.url));
         // A downstream proxy may have stripped a prefix.
         let prefixes = info.request.headers.get_all(X_FORWARDED_PREFIX);
         let prefix: String = prefixes.filter_map(|it| it.to_str().ok()).collect();
         urls.add_target(UrlRole::Page, prefix + info.request.target.as_str());
+        responses.iter().for_each(|response| urls.add_url(UrlRole::Upstream, &response.url));
         let targets = urls.targets.iter();
         targets.flat_map(|(role, target)| urls.on_each_host(*role, target)).collect()
     }
@@ -47,7 +47,7 @@ impl SharedCache {
             // The cache key has this one.
             urls.add_target(UrlRole::Page, with_query(target.path(), info.request.query()));
         }
-        urls.add_url(&RequestUrl::of(info.request));
+        urls.add_url(UrlRole::Page, &RequestUrl::of(info.request));
         urls
     }
 
@@ -58,17 +58,20 @@ impl SharedCache {
         }
         let urls = self.request_urls(info);
         let forwarded_host = info.request.headers.get(X_FORWARDED_HOST);
-        let mut targets: Vec<String> = urls.pages().map(str::to_owned).collect();
-        for field in [LOCATION, CONTENT_LOCATION].iter().flat_map(|it| response.headers.get(it)) {
-            targets
-                .extend(urls.resolve(&String::from_utf8_lossy(field.as_bytes()), forwarded_host));
-        }
-        targets.sort_unstable();
-        targets.dedup();
-        for target in targets {
-            let target = self.ignored_parameters.strip(&target).unwrap_or(target);
-            for url in urls.on_each_host(UrlRole::Page, &target) {
+        let invalidate = |role: UrlRole, target: &str| {
+            let stripped = self.ignored_parameters.strip(target);
+            for url in urls.on_each_host(role, stripped.as_deref().unwrap_or(target)) {
                 self.store.invalidate(&url);
+            }
+        };
+        urls.pages().for_each(|target| invalidate(UrlRole::Page, target));
+        for field in [LOCATION, CONTENT_LOCATION].iter().flat_map(|it| response.headers.get(it)) {
+            let mut targets =
+                urls.resolve(&String::from_utf8_lossy(field.as_bytes()), forwarded_host);
+            targets.dedup();
+            for target in targets {
+                invalidate(UrlRole::Page, &target);
+                invalidate(UrlRole::Upstream, &target);
             }
         }
     }
@@ -93,12 +96,16 @@ impl RequestUrls {
         self.hosts.iter().map(move |(host, port)| EntryUrl::new(role, host, port, target))
     }
 
-    fn add_url(&mut self, RequestUrl { authority, target, replaced_path }: &RequestUrl) {
+    fn add_url(
+        &mut self,
+        role: UrlRole,
+        RequestUrl { authority, target, replaced_path }: &RequestUrl,
+    ) {
         self.add_host(authority);
         let Some(path) = replaced_path else {
-            return self.add_target(UrlRole::Page, target.to_string());
+            return self.add_target(role, target.to_string());
         };
-        self.add_target(UrlRole::Page, with_query(path, target.query()));
+        self.add_target(role, with_query(path, target.query()));
         self.add_target(UrlRole::Script, target.to_string());
     }
 
