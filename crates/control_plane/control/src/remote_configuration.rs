@@ -4,6 +4,7 @@
 mod changed_defaults;
 mod decoder;
 pub(crate) mod export;
+mod flat_priorities;
 pub(crate) mod fragment_export;
 mod fragments;
 mod inventory;

@@ -16,9 +16,11 @@ use twox_hash::XxHash64;
 
 use super::export::{FileEmbedder, group_by_provider};
 use super::fragments::{CERTIFICATES_SECTION, DISABLED_PREFIX, ORDER_PREFIX_BYTES, ORDER_SECTION};
+use super::optional_fields::substitute_priority;
 use super::{
     CLOSED_SUFFIX, ExportedFileTimes, ExportedProviderConfig, SHARED_PROVIDER,
-    detach_optional_fields, encode_providers, router_access, section_path, write_changed_defaults,
+    detach_optional_fields, encode_providers, flat_priorities, router_access, section_path,
+    write_changed_defaults,
 };
 use crate::ControlPlaneState;
 use crate::router_summary::ROUTER_KINDS;
@@ -38,6 +40,8 @@ pub struct FragmentExporter {
     providers: BTreeMap<String, ExportedProviderConfig>,
     on_demand_resolvers: BTreeSet<String>,
     certificate_files: CertificateFiles,
+    /// The priorities for older data nodes, by key.
+    flat_priorities: HashMap<String, i64>,
 }
 
 /// The versions of a certificate's two files, by key.
@@ -56,12 +60,18 @@ impl FragmentExporter {
         files.on_demand_resolvers.clone_from(&self.on_demand_resolvers);
         self.providers = group_by_provider(evaluated);
         for (name, provider) in &self.providers {
+            for (router, priority) in flat_priorities::compute(&provider.configuration.http.routers)
+            {
+                self.flat_priorities.insert(fragment_key(name, Kind::Router, router), priority);
+            }
             let old = before.providers.remove(name);
             let old = old.filter(|old| old.reuses_addresses == provider.reuses_addresses);
             let mut encoder = Encoder {
                 provider,
                 files: &mut files,
                 before: &before.fragments,
+                flat_priorities: &self.flat_priorities,
+                old_flat_priorities: &before.flat_priorities,
                 fragments: &mut self.fragments,
                 missing_files: &mut self.missing_files,
             };
@@ -125,6 +135,8 @@ struct Encoder<'a, 'f> {
     provider: &'a ExportedProviderConfig,
     files: &'a mut FileEmbedder<'f>,
     before: &'a HashMap<String, Bytes>,
+    flat_priorities: &'a HashMap<String, i64>,
+    old_flat_priorities: &'a HashMap<String, i64>,
     fragments: &'a mut HashMap<String, Bytes>,
     missing_files: &'a mut BTreeSet<(String, String)>,
 }
@@ -161,7 +173,8 @@ impl Encoder<'_, '_> {
         let mut changed = Vec::new();
         for (name, object) in objects {
             let key = fragment_key(&self.provider.provider, kind, name);
-            let is_same = old.get(name).is_some_and(|it| Arc::ptr_eq(it, object) || it == object);
+            let is_same = old.get(name).is_some_and(|it| Arc::ptr_eq(it, object) || it == object)
+                && self.flat_priorities.get(&key) == self.old_flat_priorities.get(&key);
             match self.before.get(&key).filter(|_| is_same) {
                 Some(content) => _ = self.fragments.insert(key, content.clone()),
                 None => changed.push((name, object)),
@@ -241,6 +254,9 @@ impl Encoder<'_, '_> {
         let mut written = encode_providers(&[part]);
         write_changed_defaults(&mut written);
         detach_optional_fields(&mut written);
+        if let Some(priority) = self.flat_priorities.get(&key) {
+            substitute_priority(&mut written[0], *priority);
+        }
         self.fragments.insert(key, serde_json::to_vec(&written[0]).unwrap_or_default().into());
     }
 }

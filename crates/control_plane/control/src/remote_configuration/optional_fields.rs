@@ -23,6 +23,19 @@ pub fn detach_optional_fields(providers: &mut [Value]) {
     }
 }
 
+/// Gives the routers of a provider a [flat priority](super::flat_priorities). Their own ones become
+/// optional fields.
+pub(super) fn substitute_priority(provider: &mut Value, priority: i64) {
+    let mut fields = provider[OPTIONAL_FIELDS_KEY].as_array().cloned().unwrap_or_default();
+    let routers =
+        provider.pointer_mut("/configuration/http/routers").and_then(Value::as_object_mut);
+    for (name, router) in routers.into_iter().flatten() {
+        let own = std::mem::replace(&mut router["priority"], priority.into());
+        fields.push(json!([["http", "routers", name, "priority"], own.as_i64().unwrap_or(0)]));
+    }
+    provider[OPTIONAL_FIELDS_KEY] = fields.into();
+}
+
 fn detach(value: &mut Value, pattern: &[&str], path: &mut Vec<String>, found: &mut Vec<Value>) {
     let children: Vec<(String, &mut Value)> = match (pattern, value) {
         ([field], Value::Object(fields)) => {
@@ -58,7 +71,7 @@ pub(super) fn attach(configuration: &mut Value, fields: Vec<(Vec<String>, Value)
             pattern.split('.').count() == path.len()
                 && pattern.split('.').zip(&path).all(|(wanted, key)| wanted == "*" || wanted == key)
         };
-        if !PATTERNS.iter().any(is_match) {
+        if !PATTERNS.iter().chain([&PRIORITY_PATTERN]).any(is_match) {
             unknown.push(path.join("."));
             continue;
         }
@@ -75,8 +88,8 @@ pub(super) fn attach(configuration: &mut Value, fields: Vec<(Vec<String>, Value)
     unknown
 }
 
-/// Without these fields a node serves an object as its release always did. None may be a guard.
-/// Without `hostRank`, it orders routers by priority alone, as Traefik does.
+/// Without these fields a node serves an object as its release always did. None may decide access,
+/// except `hostRank`, for which [`substitute_priority`] makes up.
 const PATTERNS: &[&str] = &[
     "http.middlewares.*.inFlightReq.limitGroup",
     "http.middlewares.*.rateLimit.limitGroup",
@@ -96,6 +109,8 @@ const PATTERNS: &[&str] = &[
     "tcp.services.*.loadBalancer.servers.*.zone",
     "udp.services.*.loadBalancer.servers.*.zone",
 ];
+
+const PRIORITY_PATTERN: &str = "http.routers.*.priority";
 
 #[cfg(test)]
 mod tests {
@@ -147,6 +162,17 @@ mod tests {
         let whole = read(with_every_optional_field()).expect("a list");
         assert!(whole[0].diagnostics.is_empty(), "{:?}", whole[0].diagnostics);
         assert_eq!(read(detached), Ok(whole));
+    }
+
+    #[test]
+    fn substituted_priority_is_seen_only_by_older_nodes() {
+        let own = providers(json!({"routers": {"a": {"rule": "Path(`/`)", "hostRank": 255}}}));
+        let mut sent = own.clone();
+        detach_optional_fields(&mut sent);
+        substitute_priority(&mut sent[0], 70);
+        assert_eq!(sent[0]["configuration"]["http"]["routers"]["a"]["priority"], 70);
+        let read = |all: Vec<Value>| decode_providers(all.into(), WireFormatVersion::CURRENT, None);
+        assert_eq!(read(sent), read(own));
     }
 
     #[test]
