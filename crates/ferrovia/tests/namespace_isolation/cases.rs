@@ -135,6 +135,81 @@ fn missing_secret_does_not_close_the_hostname_of_an_older_namespace() {
 }
 
 #[test]
+fn broken_newcomer_without_a_guard_leaves_other_routes_alone() {
+    let broken = Site {
+        priority: Some(1),
+        damage: Some(Damage::InvalidPriority),
+        ..public(SHOP[0], Api::Ingress, APP, "/")
+    };
+    let neighbor = Site { priority: Some(200), ..public(SHOP[1], Api::Ingress, APP, "/admin") };
+    assert_eq!(serving_slot(&[neighbor, broken], "/admin", |_| {}), Some(SHOP[1]));
+
+    let pending =
+        Site { guard: Some(Guard::AllowList), ..public(GUEST, Api::Gateway, APP, "/admin") };
+    let sites = [public(SHOP[0], Api::Gateway, APP, "/"), pending];
+    let lose_certificate =
+        |objects: &mut [Value]| find(objects, "Secret", "guest/web-tls")["data"] = json!({});
+    assert_eq!(serving_slot(&sites, "/admin", lose_certificate), None);
+    let lose_guard_too = |objects: &mut [Value]| {
+        lose_certificate(objects);
+        find(objects, "Middleware", "guest/web-guard")["spec"] = json!({"compress": {}});
+    };
+    assert_eq!(serving_slot(&sites, "/admin", lose_guard_too), Some(SHOP[0]));
+}
+
+#[test]
+fn broken_gateway_owns_no_hostname() {
+    let older = Site {
+        host: WILDCARD,
+        damage: Some(Damage::MissingSecret),
+        ..guarded(GUEST, Api::Gateway, "/", Guard::Certificate)
+    };
+    let sites = [older, public(SHOP[0], Api::Gateway, APP, "/")];
+    assert_eq!(serving_slot(&sites, "/", |_| {}), Some(SHOP[0]));
+}
+
+#[test]
+fn rejected_ingress_with_a_missing_secret_closes_only_its_namespace() {
+    let stale = Site {
+        damage: Some(Damage::Rejected),
+        ..guarded(GUEST, Api::Nginx, "/admin", Guard::Certificate)
+    };
+    let sites = [stale, public(SHOP[0], Api::Nginx, APP, "/")];
+    let lose_secret =
+        |objects: &mut [Value]| find(objects, "Secret", "guest/web-secret")["data"] = json!({});
+    assert_eq!(serving_slot(&sites, "/", lose_secret), Some(SHOP[0]));
+}
+
+#[test]
+fn rejected_ingress_yields_to_its_replacement() {
+    let replacement = guarded(SHOP[1], Api::Nginx, "/", Guard::AllowList);
+    let stale = Site { slot: SHOP[0], damage: Some(Damage::Rejected), ..replacement };
+    let edit_list = |objects: &mut [Value]| {
+        find(objects, "Ingress", "shop/eu-app")["metadata"]["annotations"] =
+            json!({format!("{NGINX_PREFIX}whitelist-source-range"): "127.0.0.1/32"});
+    };
+    assert_eq!(serving_slot(&[stale, replacement], "/", edit_list), Some(SHOP[1]));
+}
+
+#[test]
+fn own_client_certificates_add_to_those_of_the_host() {
+    let sites = [
+        guarded(SHOP[0], Api::Nginx, "/", Guard::Certificate),
+        guarded(GUEST, Api::Nginx, "/admin", Guard::Certificate),
+    ];
+    let lenient = |objects: &mut [Value]| {
+        for (id, key, value) in [
+            ("shop/eu-web", "error-page", "https://other.test"),
+            ("guest/web", "verify-client", "optional"),
+        ] {
+            let annotations = &mut find(objects, "Ingress", id)["metadata"]["annotations"];
+            annotations[format!("{NGINX_PREFIX}auth-tls-{key}")] = value.into();
+        }
+    };
+    assert_eq!(serving_slot(&sites, "/admin", lenient), None);
+}
+
+#[test]
 fn newer_object_takes_no_requests_from_an_older_one() {
     let default_backend = guarded(SHOP[0], Api::Nginx, "", Guard::AllowList);
     check(&cluster(&[default_backend, public(GUEST, Api::Nginx, APP, "")]));
@@ -246,6 +321,16 @@ fn object_that_is_too_deep_to_parse_stops_no_other() {
     let member = Probe { member_of: Some("shop"), ..STRANGER };
     eventually("the site", || proxy.send(member).pod().is_some());
     assert_eq!(proxy.send(STRANGER), Reply::Denied);
+}
+
+/// Returns the site that serves a stranger over TLS, after an edit of the objects.
+fn serving_slot(sites: &[Site], path: &'static str, edit: impl Fn(&mut [Value])) -> Option<Slot> {
+    let surroundings = Surroundings::new();
+    let installation = Installation::new(&surroundings, Settings::default());
+    let mut objects = installation.objects(&cluster(sites));
+    edit(&mut objects);
+    let probe = Probe { path, transport: Transport::Tls, ..STRANGER };
+    installation.start_with(objects).send(probe).iter().find_map(Reply::pod).map(|pod| pod.slot)
 }
 
 fn find<'a>(objects: &'a mut [Value], kind: &str, id: &str) -> &'a mut Value {

@@ -229,7 +229,8 @@ fn has_lost_precedence(
         // Only the priorities of the namespace's other Ingresses tell what was meant.
         let key = |site: &Site| (site.api, site.namespace(), site.host, site.priority.is_some());
         let mut serving = pods(replies).filter_map(|pod| cluster.site(pod.slot));
-        return serving.all(|site| key(site) != key(damaged));
+        let shows_guard = damaged.guard.is_some() && damaged.guard_place != Place::Service;
+        return !shows_guard || serving.all(|site| key(site) != key(damaged));
     }
     has_narrower_host(cluster, damaged, probe)
 }

@@ -24,7 +24,7 @@ mod traefik_services;
 mod translation;
 mod translation_units;
 mod transports;
-mod written_guards;
+pub(crate) mod written_guards;
 
 use std::sync::Arc;
 

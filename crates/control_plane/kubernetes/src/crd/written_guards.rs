@@ -89,7 +89,8 @@ fn written_kinds(spec: &Value) -> impl Iterator<Item = Option<&'static Middlewar
     })
 }
 
-fn allows_all_clients(spec: &Value) -> bool {
+/// Returns `true` if a Middleware's spec is known to deny no client.
+pub(crate) fn allows_all_clients(spec: &Value) -> bool {
     let is_harmless = |kind: &MiddlewareKind| {
         kind.access_restriction == AccessRestriction::AllClients
             && !["chain", "plugin"].contains(&kind.name)

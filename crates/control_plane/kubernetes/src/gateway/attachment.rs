@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::conditions::Condition;
 use super::listeners::Listener;
 use super::spec::{CommonRouteSpec, Reference};
+use crate::crd::written_guards::allows_all_clients;
 use crate::object_store::{ClusterView, Kind, Object};
 use crate::published_addresses;
 
@@ -90,6 +91,7 @@ pub(super) type AcceptingListeners = BTreeSet<(ListenerOwner, usize)>;
 
 /// Resolves a route's `parentRefs` against the managed Gateways and ListenerSets.
 pub(super) fn resolve_parents(
+    view: &ClusterView<'_>,
     served: &BTreeMap<ListenerOwner, ManagedListeners>,
     route: &Object,
     head: &CommonRouteSpec,
@@ -128,7 +130,8 @@ pub(super) fn resolve_parents(
                 parent.accepted_condition = Condition::new_true("Accepted", "Accepted");
             }
             let is_closed = listener.has_invalid_https
-                && (listener.requires_client_cert || has_extension_filter(&route.spec));
+                && (listener.requires_client_cert
+                    || may_have_guard(view, &route.namespace, &route.spec));
             if listener.is_programmed() || is_closed {
                 parent.attachments.push(Attachment {
                     gateway: Arc::clone(gateway),
@@ -151,16 +154,52 @@ pub(super) fn resolve_parents(
         }
         parents.push(parent);
     }
+    drop_needless_closures(&mut parents);
     (parents, accepting)
 }
 
-/// Returns `true` if a route's spec has a filter that refers to a Middleware, which may be a guard.
-fn has_extension_filter(value: &Value) -> bool {
+/// Leaves the hostnames that a route serves through a working listener to that listener.
+fn drop_needless_closures(parents: &mut [RouteParent]) {
+    let all = || parents.iter().flat_map(|parent| &parent.attachments);
+    if !all().any(|on| on.is_closed) {
+        return;
+    }
+    let working: Vec<Attachment> =
+        all().filter(|on| !on.is_closed && on.protocol == "HTTPS").cloned().collect();
+    let is_served = |on: &Attachment, hostname: &str| {
+        let mut twins = working.iter().filter(|twin| twin.entry_point == on.entry_point);
+        twins.any(|twin| {
+            twin.hostnames.is_empty()
+                || twin.hostnames.iter().any(|it| covers_hostname(it, hostname))
+        })
+    };
+    for parent in parents {
+        parent.attachments.retain_mut(|on| {
+            if !on.is_closed {
+                return true;
+            }
+            if on.hostnames.is_empty() {
+                return !is_served(on, "");
+            }
+            let hostnames = std::mem::take(&mut on.hostnames).into_iter();
+            on.hostnames = hostnames.filter(|hostname| !is_served(on, hostname)).collect();
+            !on.hostnames.is_empty()
+        });
+    }
+}
+
+/// Returns `true` if a part of a route's spec refers to a Middleware that may deny requests.
+fn may_have_guard(view: &ClusterView<'_>, namespace: &str, value: &Value) -> bool {
+    let is_guard = |reference: &Value| {
+        let name = reference["name"].as_str().unwrap_or_default();
+        view.get(Kind::Middleware, namespace, name).is_none_or(|it| !allows_all_clients(&it.spec))
+    };
+    let has_guard = |value| may_have_guard(view, namespace, value);
     match value {
         Value::Object(fields) => {
-            fields.contains_key("extensionRef") || fields.values().any(has_extension_filter)
+            fields.get("extensionRef").is_some_and(is_guard) || fields.values().any(has_guard)
         }
-        Value::Array(items) => items.iter().any(has_extension_filter),
+        Value::Array(items) => items.iter().any(has_guard),
         _ => false,
     }
 }

@@ -155,7 +155,8 @@ pub(super) fn resolve_hostname_conflicts(routes: &mut [AttachedRoute]) {
     }
     // The oldest attachment of each entry point and hostname.
     let mut owners: HashMap<(String, String), Attachment> = HashMap::new();
-    for on in routes.iter().flat_map(|(_, parents, _)| attachments(parents)) {
+    let all = routes.iter().flat_map(|(_, parents, _)| attachments(parents));
+    for on in all.filter(|on| !on.is_closed) {
         for hostname in &on.hostnames {
             let place = (on.entry_point.clone(), hostname.clone());
             if owners.get(&place).is_none_or(|owner| on.gateway.age_key < owner.gateway.age_key) {
@@ -201,9 +202,13 @@ fn is_taken(
     on: &Attachment,
     hostname: &str,
 ) -> bool {
+    // A closed route has no options. It keeps its requests from a newer Gateway that has none either.
+    let stays_closed = |owner: &Attachment| {
+        on.is_closed && owner.tls_options.is_empty() && on.gateway.age_key < owner.gateway.age_key
+    };
     let rival = |name: String| {
         let owner = owners.get(&(on.entry_point.clone(), name));
-        owner.filter(|owner| owner.tls_options != on.tls_options)
+        owner.filter(|owner| owner.tls_options != on.tls_options && !stays_closed(owner))
     };
     let wildcards = hostname.match_indices('.').map(|(dot, _)| format!("*{}", &hostname[dot..]));
     rival(hostname.to_owned()).is_some()

@@ -127,7 +127,7 @@ impl Inventory {
         for kind in ROUTE_KINDS {
             for route in view.list(kind) {
                 let Ok(head) = route.parse_spec::<CommonRouteSpec>() else { continue };
-                let (parents, accepting) = resolve_parents(&served, route, &head);
+                let (parents, accepting) = resolve_parents(view, &served, route, &head);
                 routes.push((Arc::clone(route), parents, accepting));
             }
         }

@@ -59,6 +59,12 @@ pub(super) struct ParsedAnnotations<T> {
     pub(super) diagnostics: Vec<Diagnostic>,
 }
 
+impl RouterAnnotations {
+    pub(super) fn may_have_guard(&self) -> bool {
+        !self.middlewares.is_empty() || self.tls.as_ref().is_some_and(|tls| !tls.options.is_empty())
+    }
+}
+
 pub(super) fn parse_ingress(object: &Object) -> ParsedAnnotations<RouterAnnotations> {
     let ParsedAnnotations { annotations, is_safe_to_serve, invalid_keys, diagnostics } =
         parse::<IngressAnnotationRoot>(object);

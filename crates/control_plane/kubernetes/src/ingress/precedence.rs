@@ -86,7 +86,7 @@ pub(super) fn find_overlaps(ingresses: &[&Arc<Object>]) -> Vec<OverlappingRoutes
     specs.iter().map(|spec| of_ingress(spec)).collect()
 }
 
-/// Returns the priority for an Ingress whose own is invalid. It may have been meant to outrank any
+/// Returns the lowest priority for a guarded Ingress whose own is invalid. It may have been meant to outrank any
 /// route of its namespace for the same hosts. It is 0 if none of them has a priority.
 pub(super) fn priority_above_neighbors(view: &ClusterView<'_>, ingress: &Object) -> i64 {
     let own: Arc<IngressSpec> = ingress.cached_spec().unwrap_or_default();
@@ -97,14 +97,8 @@ pub(super) fn priority_above_neighbors(view: &ClusterView<'_>, ingress: &Object)
         let shares_host = paths(&spec).any(|(host, _)| hosts.contains(host));
         priority.trim().parse::<i32>().ok().filter(|_| shares_host)
     });
-    let default_max = paths(&own).map(|(host, path)| host.len() + 2 * path.path.len()).max();
-    let default_max = i64::try_from(default_max.unwrap_or_default() + MATCHERS_LENGTH_MAX);
-    let highest = ingresses.max().map(|highest| i64::from(highest) + 1);
-    highest.map_or(0, |highest| highest.max(default_max.unwrap_or_default()))
+    ingresses.max().map_or(0, |highest| i64::from(highest) + 1)
 }
-
-/// The length of a rule without its host and paths.
-const MATCHERS_LENGTH_MAX: usize = 50;
 
 fn paths(spec: &IngressSpec) -> impl Iterator<Item = (&str, &Path)> {
     spec.rules.iter().flatten().flat_map(|rule| {

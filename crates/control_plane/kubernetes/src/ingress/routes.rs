@@ -29,6 +29,7 @@ pub(super) fn translate_ingress(
         output: TranslationOutput::default(),
         routers: BTreeMap::new(),
         fails_closed: false,
+        minimum_priority: 0,
     };
     routes.translate(has_default);
     routes.output.content
@@ -44,6 +45,8 @@ struct IngressRouterBuilder<'a> {
     routers: BTreeMap<String, Vec<(Router, SourceLocation)>>,
     /// Whether the Ingress fails closed, because its protection is invalid or not allowed.
     fails_closed: bool,
+    /// Replaces a lower default priority, if the Ingress's own is invalid.
+    minimum_priority: i64,
 }
 
 impl IngressRouterBuilder<'_> {
@@ -52,6 +55,9 @@ impl IngressRouterBuilder<'_> {
             annotations::parse_ingress(self.object);
         self.output.content.diagnostics.extend(diagnostics);
         self.fails_closed = !is_safe_to_serve;
+        if annotations.may_have_guard() && invalid_keys.iter().any(|key| key == "router.priority") {
+            self.minimum_priority = precedence::priority_above_neighbors(self.view, self.object);
+        }
         let options = (Kind::TlsOption, annotations.tls.as_mut().map(|tls| &mut tls.options));
         if let Err(problem) =
             self.references(self.object).resolve(&mut annotations.middlewares, options)
@@ -62,9 +68,6 @@ impl IngressRouterBuilder<'_> {
         }
         if self.fails_closed {
             annotations.middlewares.clear();
-        }
-        if invalid_keys.iter().any(|key| key == "router.priority") {
-            annotations.priority = precedence::priority_above_neighbors(self.view, self.object);
         }
         let is_tls_unknown = annotations.tls.is_none()
             && invalid_keys.iter().any(|key| key.starts_with("router.tls"));
@@ -155,11 +158,11 @@ impl IngressRouterBuilder<'_> {
             let path_rule = (!path.path.is_empty()).then(|| path_rule(matcher, &path.path, strict));
             let rules: Vec<String> = host.into_iter().chain(path_rule).collect();
             let rule_text = rules.join(" && ");
+            let raised = self.overlaps.priority(&rule.host, path, &rule_text, strict);
+            let default = raised.max(i64::try_from(rule_text.len()).unwrap_or(i64::MAX));
             let (priority, host_rank) = match annotations.priority {
-                0 => (
-                    self.overlaps.priority(&rule.host, path, &rule_text, strict),
-                    self.overlaps.host_rank(&rule.host),
-                ),
+                0 if self.minimum_priority > default => (self.minimum_priority, 0),
+                0 => (raised, self.overlaps.host_rank(&rule.host)),
                 priority => (priority, 0),
             };
             let name = format!("{}-{}-{}{}", object.namespace, object.name, rule.host, path.path);
@@ -186,8 +189,7 @@ impl IngressRouterBuilder<'_> {
         annotations: &RouterAnnotations,
         field: &str,
     ) -> Option<String> {
-        let has_tls_options = annotations.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
-        let may_have_guard = !annotations.middlewares.is_empty() || has_tls_options;
+        let may_have_guard = annotations.may_have_guard();
         let Some(backend) = backend.filter(|_| !self.fails_closed) else {
             let is_closed = self.fails_closed || may_have_guard;
             return is_closed

@@ -79,7 +79,21 @@ impl Object {
 pub(super) fn check_annotations(ingress: &Object) -> Vec<AnnotationDiagnostic> {
     let names = ingress.annotations.iter();
     let names = names.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
-    names.filter_map(|(name, value)| check_annotation(name, value)).collect()
+    let problems = names.filter_map(|(name, value)| check_annotation(name, value));
+    problems.chain(check_cors_credentials(ingress)).collect()
+}
+
+fn check_cors_credentials(ingress: &Object) -> Option<AnnotationDiagnostic> {
+    let name = "cors-allow-credentials";
+    let is_wanted = ["enable-cors", name].iter().all(|it| ingress.nginx_flag(it) == Some(true));
+    let origins = ingress.nginx_list("cors-allow-origin");
+    let allows_all = origins.is_none_or(|origins| origins.iter().any(|it| it == "*"));
+    (is_wanted && allows_all).then(|| AnnotationDiagnostic {
+        code: "invalid-value",
+        annotation: name.to_owned(),
+        message: format!("{PREFIX}{name} has no effect, because browsers send no credentials for the origin \"*\""),
+        hint: "list only your origins in cors-allow-origin".to_owned(),
+    })
 }
 
 fn check_annotation(name: &str, value: &str) -> Option<AnnotationDiagnostic> {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use config::static_config::KubernetesIngressNginx as Settings;
 
 use super::hosts::{Host, Ingress};
+use crate::object_store::object_id;
 
 impl Host {
     /// Takes the host-wide annotations from the Ingresses that name the host, oldest first.
@@ -26,11 +27,9 @@ impl Host {
                 if is_host_wide {
                     choose_client_tls(&mut self.client_tls_ingress, ingress);
                 }
-                if was_first(ingress, ingresses) {
-                    choose_client_tls(&mut self.first_namespace_client_tls, ingress);
-                }
             }
         }
+        self.fallback_client_tls = self.choose_fallback_client_tls(ingresses);
         let first_with = |has: fn(&Ingress) -> bool| {
             ingresses.iter().find(|ingress| !ingress.is_rejected && has(ingress)).cloned()
         };
@@ -44,6 +43,20 @@ impl Host {
         }
     }
 
+    /// A missing Secret of a newcomer or a rejected Ingress closes only its own namespace's paths.
+    fn choose_fallback_client_tls(&self, ingresses: &[Rc<Ingress>]) -> Option<Rc<Ingress>> {
+        let chosen = self.client_tls_ingress.as_ref()?;
+        if !chosen.is_rejected && was_first(chosen, ingresses) {
+            return Some(Rc::clone(chosen));
+        }
+        let is_candidate = |other: &&Rc<Ingress>| {
+            other.asks_for_certificate()
+                && !other.is_rejected
+                && other.object.namespace != chosen.object.namespace
+        };
+        ingresses.iter().find(is_candidate).cloned()
+    }
+
     /// Returns `true` if client certificates would deny plain HTTP requests too.
     pub(super) fn checks_certificate_subject(&self) -> bool {
         let mut ingresses = self.client_tls_by_namespace.values().flatten();
@@ -54,6 +67,22 @@ impl Host {
 impl Ingress {
     pub(super) fn asks_for_certificate(&self) -> bool {
         self.object.nginx_annotation("auth-tls-secret").is_some()
+    }
+
+    /// Returns `true` if `other` is this Ingress, or only names its Secret, which it requires.
+    pub(super) fn covers_client_tls_of(&self, other: &Self) -> bool {
+        let secret = |ingress: &Self| {
+            let (object, written) =
+                (&ingress.object, ingress.object.nginx_annotation("auth-tls-secret")?);
+            let (namespace, name) = written.split_once('/').unwrap_or((&object.namespace, written));
+            Some(object_id(namespace, name))
+        };
+        let narrows = ["auth-tls-match-cn", "auth-tls-verify-depth"].iter().any(|name| {
+            let own = other.object.nginx_annotation(name);
+            own.is_some() && own != self.object.nginx_annotation(name)
+        });
+        self.object.id == other.object.id
+            || secret(self) == secret(other) && self.requires_certificate() && !narrows
     }
 
     fn requires_certificate(&self) -> bool {

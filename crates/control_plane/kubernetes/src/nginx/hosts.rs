@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::annotations::{self, AnnotationDiagnostic, PREFIX};
 use super::canaries::{Canaries, Canary};
+use super::path_owners::PathOwners;
 use super::{modsecurity, precedence};
 use crate::ingress::spec::{Backend, IngressSpec, Path, PathType, ServiceBackend};
 use crate::object_store::{ClusterView, Kind, Object};
@@ -51,8 +52,9 @@ pub(super) struct Host {
     pub(super) server_snippet: String,
     /// The Ingress that defines the client certificate requirements.
     pub(super) client_tls_ingress: Option<Rc<Ingress>>,
-    /// The same in the namespace that had the host first. It applies if the other one is invalid.
-    pub(super) first_namespace_client_tls: Option<Rc<Ingress>>,
+    /// The Ingress that replaces it if its settings are invalid. It is the same one if that closes
+    /// the whole host.
+    pub(super) fallback_client_tls: Option<Rc<Ingress>>,
     /// The same in each namespace. It always covers that namespace's own paths.
     pub(super) client_tls_by_namespace: BTreeMap<String, Option<Rc<Ingress>>>,
     /// The Ingress that enables TLS passthrough.
@@ -107,15 +109,20 @@ impl Ingress {
 
     /// Returns `true` if its own annotations admit only some clients.
     pub(super) fn has_guard(&self) -> bool {
-        GUARD_ANNOTATIONS.iter().any(|name| self.object.nginx_annotation(name).is_some())
+        GUARD_ANNOTATIONS.iter().any(|spellings| self.guard_value(spellings).is_some())
+    }
+
+    fn guard_value(&self, spellings: &[&str]) -> Option<&str> {
+        spellings.iter().find_map(|name| self.object.nginx_annotation(name))
     }
 
     /// Returns `true` if this rejected Ingress must keep a path that `other` also has: it would win
-    /// if it were valid, and `other` is no copy with the same guards.
-    fn displaces(&self, other: &Self) -> bool {
-        let lacks_guard = GUARD_ANNOTATIONS.iter().any(|name| {
-            let own = self.object.nginx_annotation(name);
-            own.is_some() && own != other.object.nginx_annotation(name)
+    /// if it were valid, and `other` is no replacement. One in the same namespace may have new values.
+    pub(super) fn displaces(&self, other: &Self) -> bool {
+        let is_sibling = self.object.namespace == other.object.namespace;
+        let lacks_guard = GUARD_ANNOTATIONS.iter().any(|spellings| {
+            let [own, others] = [self, other].map(|it| it.guard_value(spellings));
+            own.is_some() && (others.is_none() || !is_sibling && own != others)
         });
         lacks_guard && compare_age(&self.object, &other.object).is_lt()
     }
@@ -196,15 +203,14 @@ fn compare_age(one: &Object, other: &Object) -> Ordering {
     one.created_at.cmp(&other.created_at).then_with(|| other.id.cmp(&one.id))
 }
 
-/// The annotations that admit only some clients.
-const GUARD_ANNOTATIONS: [&str; 7] = [
-    "allowlist-source-range",
-    "auth-secret",
-    "auth-tls-secret",
-    "auth-type",
-    "auth-url",
-    "denylist-source-range",
-    "whitelist-source-range",
+/// The annotations that admit only some clients, each with its spellings.
+const GUARD_ANNOTATIONS: [&[&str]; 6] = [
+    &["allowlist-source-range", "whitelist-source-range"],
+    &["auth-secret"],
+    &["auth-tls-secret"],
+    &["auth-type"],
+    &["auth-url"],
+    &["denylist-source-range"],
 ];
 
 fn is_selected(settings: &Settings, view: &ClusterView<'_>, ingress: &Object) -> bool {
@@ -401,6 +407,9 @@ impl HostTable {
                 }
             }
         }
+        for (id, problem) in owners.warnings {
+            found.entry(id).or_default().push(problem);
+        }
         for (ingress, problems) in &mut self.ingresses {
             problems.extend(found.remove(&ingress.object.id).unwrap_or_default());
             problems.extend(canaries.unused_diagnostic(ingress));
@@ -427,33 +436,6 @@ impl HostTable {
             host.finalize(&ingresses);
         }
         precedence::mark_overlapping_hosts(&mut self.hosts);
-    }
-}
-
-/// The Ingress that has each path of a host. The default backend has no key.
-#[derive(Default)]
-struct PathOwners(HashMap<(String, Option<HostPathKey>), Rc<Ingress>>);
-
-impl PathOwners {
-    /// Gives a path to an Ingress. The error is the ID of another one that keeps it.
-    fn claim(
-        &mut self,
-        host: &mut Host,
-        key: Option<HostPathKey>,
-        ingress: &Rc<Ingress>,
-    ) -> Result<(), String> {
-        let place = (host.name.clone(), key.clone());
-        let owner = self.0.entry(place).or_insert_with(|| Rc::clone(ingress));
-        if Rc::ptr_eq(owner, ingress) {
-            return Ok(());
-        }
-        if !ingress.is_rejected || !ingress.displaces(owner) {
-            return Err(owner.object.id.clone());
-        }
-        let name = &host.name;
-        host.locations.retain(|it| it.spec_path().map(|path| host_path_key(name, path)) != key);
-        *owner = Rc::clone(ingress);
-        Ok(())
     }
 }
 

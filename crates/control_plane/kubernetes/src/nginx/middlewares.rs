@@ -19,7 +19,7 @@ use super::backends::{body_bytes_max, nginx_middleware};
 use super::hosts::{Host, Ingress};
 use super::location_rules;
 use super::modsecurity::{collection_scope, waf_settings};
-use super::secrets::{self, ClientTls};
+use super::secrets::{self, ClientTls, ClientTlsChecks};
 use crate::object_store::{ClusterView, Object};
 use crate::translator::TranslationOutput;
 
@@ -29,7 +29,7 @@ pub(super) struct MiddlewareBuilder<'a> {
     pub(super) host: &'a Host,
     pub(super) ingress: &'a Object,
     pub(super) location: &'a NginxIngressPath,
-    pub(super) client_tls: Option<&'a ClientTls>,
+    pub(super) client_tls: ClientTlsChecks<'a>,
     /// The number of upstream pods.
     pub(super) server_count: usize,
     /// Values resolved from Secrets and ConfigMaps.
@@ -85,7 +85,7 @@ impl<'a> MiddlewareBuilder<'a> {
         };
         let custom_headers = secrets::load_custom_headers(settings, view, ingress)?;
         let auth_headers = secrets::load_auth_headers(settings, view, ingress)?;
-        let (client_tls, server_count) = (None, 0);
+        let (client_tls, server_count) = (ClientTlsChecks::default(), 0);
         Ok(Self {
             settings,
             host,
@@ -116,7 +116,9 @@ impl<'a> MiddlewareBuilder<'a> {
                 self.build_redirect(to, 308, NginxRedirectScope::PlainHttp),
             ));
         }
-        steps.extend(self.build_client_cert_check(is_tls));
+        let ClientTlsChecks { of_host, own } = self.client_tls;
+        steps.extend(self.build_client_cert_check("client-certificate", of_host, is_tls));
+        steps.extend(self.build_client_cert_check("own-client-certificate", own, is_tls));
         if let Some(service) = errors {
             let pages = NginxErrorPages { status: self.error_statuses(), service };
             steps.push((
@@ -192,20 +194,28 @@ impl<'a> MiddlewareBuilder<'a> {
 
     /// Returns the client certificate checks that run after the handshake. Without TLS, no client
     /// can match a required subject.
-    fn build_client_cert_check(&self, is_tls: bool) -> Option<NamedMiddleware> {
-        let terms = self.client_tls.and_then(|tls| tls.cert_policy.clone());
+    fn build_client_cert_check(
+        &self,
+        name: &'static str,
+        tls: Option<&ClientTls>,
+        is_tls: bool,
+    ) -> Option<NamedMiddleware> {
+        let terms = tls.and_then(|tls| tls.cert_policy.clone());
         let certificate = terms.filter(|terms| is_tls || !terms.subject.is_empty())?;
         let access = NginxAccessRestrictions {
             certificate: Some(certificate),
             ..NginxAccessRestrictions::default()
         };
-        Some(("client-certificate", self.build_action(NginxAnnotationAction::Access(access))))
+        Some((name, self.build_action(NginxAnnotationAction::Access(access))))
     }
 
     /// Returns the middleware that replaces the client's `ssl-client-*` headers with the real ones.
     fn build_client_cert_headers(&self) -> Option<NamedMiddleware> {
-        let tls = self.client_tls.filter(|tls| tls.requests_client_cert)?;
-        let (passes, authorities) = (tls.forwards_certificate, tls.ca_certificates.clone());
+        let ClientTlsChecks { of_host, own } = self.client_tls;
+        // Only the namespace's own CA may vouch for a subject.
+        let tls = own.or(of_host).filter(|tls| tls.requests_client_cert)?;
+        let passes = own.into_iter().chain(of_host).any(|tls| tls.forwards_certificate);
+        let authorities = tls.ca_certificates.clone();
         let action = NginxPassClientCert { passes, authorities, crls: tls.crls.clone() };
         let action = self.build_action(NginxAnnotationAction::ClientCertificate(action));
         Some(("pass-certificate-to-upstream", action))

@@ -15,6 +15,7 @@ mod modsecurity;
 mod modsecurity_snippet;
 mod names;
 mod path_normalization;
+mod path_owners;
 mod precedence;
 mod routes;
 mod secrets;

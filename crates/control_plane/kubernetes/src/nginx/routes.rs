@@ -17,7 +17,9 @@ use super::hosts::{Host, Location};
 use super::location_rules::{self, Rank, RouterMatch, Rule, len_i64};
 use super::middlewares::{ACME_CHALLENGE_PATH, MiddlewareBuilder, add_middlewares, ip_strategy};
 use super::names::unique_name;
-use super::secrets::{ClientTls, resolve_client_tls, resolve_displaced_client_tls};
+use super::secrets::{
+    ClientTls, ClientTlsChecks, resolve_client_tls, resolve_displaced_client_tls,
+};
 use crate::ingress::spec::ServiceBackend;
 use crate::names::normalize_name;
 use crate::object_store::{ClusterView, Kind as ObjectKind, Object};
@@ -170,12 +172,14 @@ impl HostRouterBuilder<'_> {
             && !self.host.checks_certificate_subject();
         if let Some(backend) = backend.filter(|_| tls.is_err() && is_open_challenge) {
             context.schemes = &[false];
-            let is_served = self.translate_path(&context, backend, None).is_ok();
+            let is_served =
+                self.translate_path(&context, backend, ClientTlsChecks::default()).is_ok();
             context.schemes = if is_served { &[true] } else { &[false, true] };
         }
         let result = backend.map(|backend| {
             let (own, of_host) = tls?;
-            self.translate_path(&context, backend, own.as_ref().or(of_host.as_ref()))
+            let checks = ClientTlsChecks { of_host: of_host.as_ref(), own: own.as_ref() };
+            self.translate_path(&context, backend, checks)
         });
         let instead = match result {
             Some(Ok(())) => return,
@@ -196,7 +200,7 @@ impl HostRouterBuilder<'_> {
         &mut self,
         context: &PathContext<'_>,
         backend: &ServiceBackend,
-        client_tls: Option<&ClientTls>,
+        client_tls: ClientTlsChecks<'_>,
     ) -> Result<(), String> {
         let (settings, view, ingress) = (self.translator.settings, self.view, context.ingress);
         let about = NginxIngressPath {

@@ -151,6 +151,14 @@ pub(super) struct ClientTls {
     pub(super) forwards_certificate: bool,
 }
 
+/// The client TLS requirements of a path. A client must meet both.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ClientTlsChecks<'a> {
+    pub(super) of_host: Option<&'a ClientTls>,
+    /// Those of the path's namespace, if the host has others.
+    pub(super) own: Option<&'a ClientTls>,
+}
+
 /// Parses the `auth-tls-…` and `ssl-protocols` of a host. The error is a user-facing message.
 pub(super) fn resolve_client_tls(
     settings: &Settings,
@@ -160,8 +168,7 @@ pub(super) fn resolve_client_tls(
     let parse = |ingress: &Option<Rc<Ingress>>| {
         ingress.as_ref().map(|it| parse_client_tls(settings, view, it, Handshake::Own)).transpose()
     };
-    // A newcomer's mistake closes only its own namespace's paths.
-    parse(&host.client_tls_ingress).or_else(|_| parse(&host.first_namespace_client_tls))
+    parse(&host.client_tls_ingress).or_else(|_| parse(&host.fallback_client_tls))
 }
 
 /// Parses the `auth-tls-…` of a namespace, unless the host's handshake has these settings. The error
@@ -173,7 +180,7 @@ pub(super) fn resolve_displaced_client_tls(
     namespace: &str,
 ) -> Result<Option<ClientTls>, String> {
     let own = host.client_tls_by_namespace.get(namespace).and_then(Option::as_ref);
-    let own = own.filter(|own| of_host.is_none_or(|tls| !Rc::ptr_eq(&tls.source, own)));
+    let own = own.filter(|own| of_host.is_none_or(|tls| !tls.source.covers_client_tls_of(own)));
     own.map(|it| parse_client_tls(settings, view, it, Handshake::Foreign)).transpose()
 }
 
