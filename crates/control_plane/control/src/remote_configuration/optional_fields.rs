@@ -95,7 +95,7 @@ const PATTERNS: &[&str] = &[
     "http.middlewares.*.rateLimit.limitGroup",
     "http.middlewares.*.retry.intervalIsMinimum",
     "http.middlewares.*.retry.retryUnanswered",
-    "http.middlewares.*.waf.collectionScope",
+    "http.middlewares.*.*.collectionScope",
     "http.routers.*.hostRank",
     "http.routers.*.respondingTimeouts",
     "http.serversTransports.*.forwardingTimeouts.attemptTimeout",

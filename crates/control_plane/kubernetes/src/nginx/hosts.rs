@@ -107,26 +107,6 @@ impl Ingress {
         })
     }
 
-    /// Returns `true` if its own annotations admit only some clients.
-    pub(super) fn has_guard(&self) -> bool {
-        GUARD_ANNOTATIONS.iter().any(|spellings| self.guard_value(spellings).is_some())
-    }
-
-    fn guard_value(&self, spellings: &[&str]) -> Option<&str> {
-        spellings.iter().find_map(|name| self.object.nginx_annotation(name))
-    }
-
-    /// Returns `true` if this rejected Ingress must keep a path that `other` also has: it would win
-    /// if it were valid, and `other` is no replacement. One in the same namespace may have new values.
-    pub(super) fn displaces(&self, other: &Self) -> bool {
-        let is_sibling = self.object.namespace == other.object.namespace;
-        let lacks_guard = GUARD_ANNOTATIONS.iter().any(|spellings| {
-            let [own, others] = [self, other].map(|it| it.guard_value(spellings));
-            own.is_some() && (others.is_none() || !is_sibling && own != others)
-        });
-        lacks_guard && compare_age(&self.object, &other.object).is_lt()
-    }
-
     fn hosts(&self) -> impl Iterator<Item = &str> {
         self.spec.rules.iter().flatten().map(|rule| rule.host.as_str())
     }
@@ -199,19 +179,9 @@ pub(super) fn build_table(settings: &Settings, view: &ClusterView<'_>) -> HostTa
 }
 
 /// ingress-nginx orders Ingresses created in the same second by descending name.
-fn compare_age(one: &Object, other: &Object) -> Ordering {
+pub(super) fn compare_age(one: &Object, other: &Object) -> Ordering {
     one.created_at.cmp(&other.created_at).then_with(|| other.id.cmp(&one.id))
 }
-
-/// The annotations that admit only some clients, each with its spellings.
-const GUARD_ANNOTATIONS: [&[&str]; 6] = [
-    &["allowlist-source-range", "whitelist-source-range"],
-    &["auth-secret"],
-    &["auth-tls-secret"],
-    &["auth-type"],
-    &["auth-url"],
-    &["denylist-source-range"],
-];
 
 fn is_selected(settings: &Settings, view: &ClusterView<'_>, ingress: &Object) -> bool {
     if !settings.watch_namespace_selector.is_empty()

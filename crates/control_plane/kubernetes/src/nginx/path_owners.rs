@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use super::annotations::AnnotationDiagnostic;
-use super::hosts::{Host, HostPathKey, Ingress, host_path_key, router_diagnostic};
+use super::hosts::{Host, HostPathKey, Ingress, compare_age, host_path_key, router_diagnostic};
 
 /// The Ingress that has each path of a host. The default backend has no key.
 #[derive(Default)]
@@ -42,3 +42,34 @@ impl PathOwners {
         Ok(())
     }
 }
+impl Ingress {
+    /// Returns `true` if its own annotations admit only some clients.
+    pub(super) fn has_guard(&self) -> bool {
+        GUARD_ANNOTATIONS.iter().any(|spellings| self.guard_value(spellings).is_some())
+    }
+
+    fn guard_value(&self, spellings: &[&str]) -> Option<&str> {
+        spellings.iter().find_map(|name| self.object.nginx_annotation(name))
+    }
+
+    /// Returns `true` if this rejected Ingress must keep a path that `other` also has: it would win
+    /// if it were valid, and `other` is no replacement. One in the same namespace may have new values.
+    pub(super) fn displaces(&self, other: &Self) -> bool {
+        let is_sibling = self.object.namespace == other.object.namespace;
+        let lacks_guard = GUARD_ANNOTATIONS.iter().any(|spellings| {
+            let [own, others] = [self, other].map(|it| it.guard_value(spellings));
+            own.is_some() && (others.is_none() || !is_sibling && own != others)
+        });
+        lacks_guard && compare_age(&self.object, &other.object).is_lt()
+    }
+}
+
+/// The annotations that admit only some clients, each with its spellings.
+const GUARD_ANNOTATIONS: [&[&str]; 6] = [
+    &["allowlist-source-range", "whitelist-source-range"],
+    &["auth-secret"],
+    &["auth-tls-secret"],
+    &["auth-type"],
+    &["auth-url"],
+    &["denylist-source-range"],
+];

@@ -1,5 +1,6 @@
 //! Builds the routers and services of one host.
 
+mod error_pages;
 mod upstreams;
 
 use config::SourceLocation;
@@ -315,37 +316,6 @@ impl HostRouterBuilder<'_> {
         let names = add_middlewares(&mut self.output, &name, steps, &context.source_location);
         self.add_router(context, rule, service, is_tls, names);
         Ok(())
-    }
-
-    /// Adds the service for a router's error pages, if it has any, and returns its name.
-    fn add_error_service(
-        &mut self,
-        context: &PathContext<'_>,
-        router: &str,
-        steps: &MiddlewareBuilder<'_>,
-    ) -> Option<String> {
-        let settings = self.translator.settings;
-        if steps.error_statuses().is_empty() {
-            return None;
-        }
-        let Some(name) = context.ingress.nginx_annotation("default-backend") else {
-            let has_default = !settings.default_backend_service.is_empty();
-            return has_default.then(|| super::DEFAULT_BACKEND.to_owned());
-        };
-        let namespace = &context.ingress.namespace;
-        let servers = backends::first_port_servers(settings, self.view, namespace, name);
-        let service = format!("default-backend-{router}");
-        let scheme = backends::backend_scheme(context.ingress);
-        let made = backends::build_service(
-            context.ingress,
-            scheme,
-            "/",
-            servers,
-            String::new(),
-            String::new(),
-        );
-        self.output.add_service(service.clone(), made, &context.source_location);
-        Some(service)
     }
 
     fn add_router(

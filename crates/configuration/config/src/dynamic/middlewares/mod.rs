@@ -363,6 +363,13 @@ impl Compress {
 }
 
 impl Middleware {
+    /// Returns the name under which a limit shares its counters with others, if any.
+    pub fn limit_group(&self) -> Option<&str> {
+        let of_rate = self.rate_limit.as_ref().map(|limit| &*limit.limit_group);
+        let of_concurrency = self.in_flight_req.as_ref().map(|limit| &*limit.limit_group);
+        of_rate.or(of_concurrency).filter(|group| !group.is_empty())
+    }
+
     /// Returns the settings as Traefik's API lists them, if that differs from how they are written.
     pub fn with_api_defaults(&self) -> Option<Self> {
         let compress = self.compress.as_ref()?;

@@ -16,7 +16,8 @@ impl LimitGroups {
     /// Returns the groups that the middlewares of a run use.
     pub(super) fn new(cache: &MiddlewareCache) -> Self {
         let members = cache.by_name.values().filter_map(|cached| {
-            let (group, Parts::Stage(stage)) = (group_name(&cached.settings)?, &cached.built_parts)
+            let (group, Parts::Stage(stage)) =
+                (cached.settings.limit_group()?, &cached.built_parts)
             else {
                 return None;
             };
@@ -32,7 +33,7 @@ impl LimitGroups {
         settings: &Arc<Middleware>,
         constructor: StageConstructor,
     ) -> Parts {
-        let Some(group) = group_name(settings) else { return Parts::PerOwner(constructor) };
+        let Some(group) = settings.limit_group() else { return Parts::PerOwner(constructor) };
         let existing = self.0.get(group).filter(|(own, _)| own == settings);
         let mut stage =
             existing.map_or_else(|| constructor(ChainOwner::Router(group)), |(_, it)| it.clone());
@@ -47,17 +48,11 @@ impl MiddlewareCache {
     /// Returns the stages with counters, under names that are the same in all processes.
     pub(super) fn counting_stages(&self) -> impl Iterator<Item = (String, &Stage)> {
         let grouped = self.by_name.values().filter_map(|cached| match &cached.built_parts {
-            Parts::Stage(stage) => Some((group_name(&cached.settings)?, stage)),
+            Parts::Stage(stage) => Some((cached.settings.limit_group()?, stage)),
             _ => None,
         });
         let grouped = HashMap::<&str, &Stage>::from_iter(grouped).into_iter();
         let own = self.instances.iter().map(|(key, (_, stage))| (key.stable_name(), stage));
         own.chain(grouped.map(|(group, stage)| (format!("group {group}"), stage)))
     }
-}
-
-fn group_name(settings: &Middleware) -> Option<&str> {
-    let of_rate = settings.rate_limit.as_ref().map(|limit| &*limit.limit_group);
-    let of_concurrency = settings.in_flight_req.as_ref().map(|limit| &*limit.limit_group);
-    of_rate.or(of_concurrency).filter(|group| !group.is_empty())
 }
