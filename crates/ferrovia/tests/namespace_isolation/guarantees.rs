@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 
 use crate::in_memory::Installation;
-use crate::model::{Api, Backend, Cluster, Damage, Guard, NAMESPACES, Place, Site, Spelling};
+use crate::model::{
+    Api, Backend, Cluster, Damage, Extra, Guard, NAMESPACES, Place, Site, Spelling,
+};
 use crate::requests::{Outcomes, Pod, Probe, Reply, Transport};
 use crate::surroundings::{OPERATOR, Surroundings};
 
@@ -107,7 +109,9 @@ fn check_isolation(
         // A guarded wildcard is not passed over for another provider. It serves this client on its
         // other hostnames anyway.
         let is_guarded_wildcard = |site: &Site| {
-            let is_guarded = site.guard.is_some() || probe.is_tls() && !cluster.defaults.is_empty();
+            let has_waf = site.extra == Some(Extra::ClientMarks);
+            let is_guarded =
+                site.guard.is_some() || has_waf || probe.is_tls() && !cluster.defaults.is_empty();
             is_guarded && has_narrower_host(&alone, site, probe)
         };
         let mut serving = pods(after).filter_map(|pod| alone.site(pod.slot));
