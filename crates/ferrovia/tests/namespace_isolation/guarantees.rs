@@ -136,6 +136,15 @@ fn is_displaced(cluster: &Cluster, namespace: &str, probe: Probe) -> bool {
     probe.is_tls() && own.any(|own| gateways().any(|other| displaces(other, own)))
 }
 
+/// Returns `true` if a site's Gateway keeps another namespace's route from serving a request.
+fn displaces_another(cluster: &Cluster, site: &Site, probe: Probe) -> bool {
+    let mut others = cluster.sites.iter().filter(|other| other.slot != site.slot);
+    others.any(|other| {
+        let pair = cluster.retain(|it| it.slot == site.slot || it.slot == other.slot);
+        is_displaced(&pair, other.namespace(), probe)
+    })
+}
+
 /// Among ingress-nginx Ingresses, and among Gateways, a newer one takes only what it adds.
 fn check_newest_site(
     installation: &Installation<'_>,
@@ -184,6 +193,10 @@ fn check_breaking(
     broken: &Outcomes,
 ) -> Verdict {
     for (probe, before) in valid {
+        if displaces_another(cluster, damaged, *probe) {
+            // A broken Gateway releases its hostname. `check_state` covers the routes that return.
+            continue;
+        }
         let after = &broken[probe];
         let describe = || format!("{probe:?} gets {before:?} while valid, but {after:?}");
         let is_foreign = |pod: Pod| pod.slot.namespace() != damaged.namespace();
