@@ -37,8 +37,8 @@ pub(crate) fn check(root: &Path, problems: &mut Vec<String>) -> Result<()> {
 
 const INDEX_PAGE: &str = "docs/README.md";
 const PAGE_WORDS_MAX: usize = 2_500;
-const MANUAL_WORDS_MAX: usize = 50_000;
-const REFERENCE_WORDS_MAX: usize = 68_000;
+const MANUAL_WORDS_MAX: usize = 49_000;
+const REFERENCE_WORDS_MAX: usize = 69_000;
 
 /// Reports hand-written pages that the index omits. Generated pages have their own index.
 fn check_index(pages: &BTreeMap<PathBuf, String>, problems: &mut Vec<String>) -> Result<()> {
@@ -200,13 +200,14 @@ mod tests {
     fn page_and_manual_limits_apply_only_directly_in_docs() {
         let page = |name: &str, words: usize| (PathBuf::from(name), "word ".repeat(words));
         let mut pages = BTreeMap::from([page("docs/reference/a.md", 9_000)]);
-        pages.extend((0..20).map(|number| page(&format!("docs/{number}.md"), 2_500)));
+        pages.extend((0..19).map(|number| page(&format!("docs/{number}.md"), 2_500)));
+        pages.extend([page("docs/last.md", 1_500)]);
         let mut problems = Vec::new();
         check_lengths(&pages, &mut problems);
         assert_eq!(problems, Vec::<String>::new());
         pages.extend([page("docs/0.md", 2_501)]);
         check_lengths(&pages, &mut problems);
-        let expected = ["docs/0.md: 2501 words, limit 2500", "docs: 50001 words, limit 50000"];
+        let expected = ["docs/0.md: 2501 words, limit 2500", "docs: 49001 words, limit 49000"];
         assert_eq!(problems, expected);
     }
 
