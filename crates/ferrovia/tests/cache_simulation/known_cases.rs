@@ -80,7 +80,19 @@ fn response_cases() -> Vec<Case> {
     let owned = Page { policy: Policy::Private, is_owned: true, ..PAGE };
     let refresh = Read { kind: ReadKind::Refresh, ..read(Ann) };
     let (stranger_first, cut) = ([Eve, Ann].map(read), [Ann, Bob].map(read).to_vec());
+    let stale = Page { policy: Policy::StaleWhileRevalidate, ..PAGE };
+    let behind_nginx = Site {
+        service: Service::NginxFastCgi(""),
+        cache_place: CachePlace::Upstream,
+        ..site(&[], &[], stale)
+    };
+    let [page, head] = [read(Ann), Read { kind: ReadKind::Head, ..read(Bob) }].map(Step::Read);
+    let other_page = Step::Invalidate(Url { page: 1, ..URL }, Invalidation::PurgeMethod);
     vec![
+        Case {
+            site: behind_nginx,
+            steps: [vec![page.clone(), other_page, head], vec![page; 5]].concat(),
+        },
         case(site(&[], &[M::Compress], by_cookie.clone()), &[read(Ann), refresh, read(Bob)]),
         case(site(&[], &[M::SetVary], by_cookie), &[read(Ann), read(Bob)]),
         case(site(&[], &[M::AddLink], PAGE), &[read(Ann), refresh]),

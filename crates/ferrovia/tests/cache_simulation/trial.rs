@@ -117,7 +117,11 @@ impl<'a> Trial<'a> {
     ) -> Option<String> {
         let (content, version) = shown.content();
         let has_same_content = match status {
-            206 => expected.status == 200 && expected.body.get(RANGE) == Some(content),
+            206 => {
+                // A range ends with a shorter body.
+                let range = RANGE.start..RANGE.end.min(expected.body.len());
+                expected.status == 200 && expected.body.get(range) == Some(content)
+            }
             _ => (shown.status, content) == (expected.status, expected.content().0),
         };
         let may_be_old = self.site.pages[read.url.page].policy.allows_reuse();

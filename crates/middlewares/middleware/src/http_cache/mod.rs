@@ -254,7 +254,11 @@ impl HttpCache {
                 if usage != ReuseDecision::Confirm {
                     let response = self.serve_cached(cached, &info, now);
                     report_inputs(cached, exchange);
-                    if usage == ReuseDecision::Fresh {
+                    // An `nginx` service has put HEAD into the CGI variables, so a refresh by GET
+                    // would store an empty body.
+                    let request = &exchange.request;
+                    let stays_head = request.method == Method::HEAD && request.has_cgi_params();
+                    if usage == ReuseDecision::Fresh || stays_head {
                         return MiddlewareFlow::respond(response);
                     }
                     let entered = lead.map_or_else(
