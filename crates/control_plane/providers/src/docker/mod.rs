@@ -21,6 +21,7 @@ mod skipped_containers;
 mod stop_signals;
 #[cfg(test)]
 mod tests;
+mod watcher;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,12 +33,10 @@ use config::labels::Labels;
 use config::static_config::Docker as Settings;
 use config::{Diagnostic, SourceLocation};
 use provider_api::{
-    ContainerEvent, DuplicateNamePolicy, Provider, ProviderContext, ProviderFuture,
-    UnmergedProviderConfig,
+    DuplicateNamePolicy, Provider, ProviderContext, ProviderFuture, UnmergedProviderConfig,
 };
 use serde::Deserialize;
 use template::TemplateData;
-use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::Instant;
 
 use self::container::Container;
@@ -45,16 +44,14 @@ use self::container_address::{
     ContainerAddress, LocalNetworks, Server, SystemNetworks, select_address,
 };
 use self::daemon::{DaemonSettings, DockerClient};
-use self::events::{Event, EventQueue, next_event};
 use self::histories::ContainerHistories;
 use self::hosts::NamedHost;
-use self::podman_inspect::{Engine, PodmanInspector};
-use self::podman_stops::PodmanStops;
 use self::published_ports::PublishedPorts;
 use self::skipped_containers::SkippedContainers;
+use self::watcher::DockerWatcher;
 use crate::constraints::{ConstraintTarget, Constraints};
 use crate::label_routes::{self, AddressResolver, DecodeCache, DefaultRule, LabeledWorkload};
-use crate::remote_source::{RemoteSource, unreachable_diagnostic, watch_source};
+use crate::remote_source::watch_source;
 
 /// The `docker` provider.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,186 +85,6 @@ impl Provider for DockerProvider {
             watch_source(DockerWatcher::new(daemon, translator, RELIST_INTERVAL), context).await;
             Ok(())
         })
-    }
-}
-
-/// The watch state of a Docker daemon.
-struct DockerWatcher<'a> {
-    daemon: DockerClient,
-    translator: ContainerTranslator<'a>,
-    events: Option<EventQueue>,
-    engine: Engine,
-    inspector: PodmanInspector,
-    podman_stops: PodmanStops,
-    /// Whether the reader's container list is current.
-    is_list_current: bool,
-    relist_interval: Duration,
-    next_relist_at: Instant,
-}
-
-impl<'a> DockerWatcher<'a> {
-    fn new(
-        daemon: DockerClient,
-        translator: ContainerTranslator<'a>,
-        relist_interval: Duration,
-    ) -> Self {
-        Self {
-            daemon,
-            translator,
-            events: None,
-            engine: Engine::Docker,
-            inspector: PodmanInspector::default(),
-            podman_stops: PodmanStops::default(),
-            is_list_current: false,
-            relist_interval,
-            next_relist_at: Instant::now(),
-        }
-    }
-
-    async fn list_containers(&mut self) -> Result<(), clients::HttpRequestError> {
-        self.drain_events().await;
-        // This cannot wait for the list: after a crash, a systemd unit may soon run `podman stop`.
-        for (id, exited_at) in self.podman_stops.take_stops(&self.daemon).await {
-            self.translator.histories.record(&id, "", ContainerEvent::StopRequested, exited_at);
-        }
-        // Subscribe before listing, so that no event is missed.
-        let had_no_stream = self.events.is_none();
-        if had_no_stream {
-            if self.translator.settings.watch {
-                let stream = self.daemon.stream_events(&["container", "network"]).await?;
-                self.events = Some(events::read_in_background(stream));
-            }
-            self.engine = podman_inspect::find_engine(&self.daemon).await;
-            self.inspector.invalidate_all();
-            self.translator.histories.record_gap();
-        }
-        let mut containers: Vec<Container> = self.daemon.get("/containers/json?all=1").await?;
-        // A socket proxy may deny `/version`.
-        if self.daemon.has_podman_header() {
-            self.engine = Engine::Podman;
-        }
-        self.translator.is_podman = self.engine != Engine::Docker;
-        if self.translator.is_podman {
-            self.inspector.enrich_containers(&self.daemon, &mut containers).await;
-        }
-        if self.engine == Engine::Podman && had_no_stream && self.events.is_some() {
-            self.podman_stops.find_missed_signals(&self.daemon, &containers).await;
-        }
-        self.translator.histories.find_start_errors(&self.daemon, &containers).await;
-        self.translator.containers = containers;
-        let delay = self.inspector.retry_delay().unwrap_or(self.relist_interval);
-        self.next_relist_at = Instant::now() + delay.min(self.relist_interval);
-        Ok(())
-    }
-
-    /// Drains pending events. One list then reflects all of them.
-    async fn drain_events(&mut self) {
-        while let Some(events) = &mut self.events {
-            match events.try_recv() {
-                Ok((event, arrived_at)) => _ = self.handle_event(event, arrived_at).await,
-                Err(TryRecvError::Empty) => return,
-                Err(TryRecvError::Disconnected) => self.events = None,
-            }
-        }
-    }
-
-    /// Handles an event. Returns `true` if the configuration may have changed.
-    async fn handle_event(&mut self, event: Event, arrived_at: std::time::Instant) -> bool {
-        let is_podman = self.engine == Engine::Podman;
-        let histories = &mut self.translator.histories;
-        match event {
-            Event::Other => false,
-            Event::Changed => true,
-            // Podman emits an event for every health check.
-            Event::Checked(id, health) => {
-                let mut containers = self.translator.containers.iter();
-                let is_same = containers.any(|it| it.id == id && it.status.health == health);
-                if !is_same {
-                    self.inspector.invalidate(&id);
-                }
-                !is_same
-            }
-            Event::Updated(id) => {
-                self.inspector.invalidate(&id);
-                true
-            }
-            Event::Lifecycle(id, name, event) => {
-                let event = if self.daemon.lacks_stop_events() { event.on_podman() } else { event };
-                histories.record(&id, &name, event, arrived_at);
-                if is_podman {
-                    self.podman_stops.record(&id, event, arrived_at);
-                }
-                if event == ContainerEvent::Started {
-                    self.inspector.invalidate(&id);
-                    self.translator.stop_signaled_at.remove(&id);
-                }
-                true
-            }
-            Event::Signal(id, signal) => {
-                let is_ending = stop_signals::is_stop_signal(&self.daemon, &id, signal).await;
-                if is_ending {
-                    histories.record(&id, "", ContainerEvent::StopRequested, arrived_at);
-                    self.translator.stop_signaled_at.insert(id, Instant::now());
-                }
-                is_ending
-            }
-            Event::UnnamedSignal(id) => {
-                if is_podman {
-                    self.podman_stops.record_signal(id);
-                }
-                false
-            }
-            Event::Restart(id) => {
-                // A restart policy acts only after the exit.
-                if is_podman && histories.awaits_exit(&id) {
-                    histories.record(&id, "", ContainerEvent::StopRequested, arrived_at);
-                }
-                false
-            }
-        }
-    }
-}
-
-impl RemoteSource for DockerWatcher<'_> {
-    async fn read(&mut self) -> Result<UnmergedProviderConfig, Diagnostic> {
-        if !std::mem::take(&mut self.is_list_current)
-            && let Err(error) = self.list_containers().await
-        {
-            self.events = None;
-            return Err(unreachable_diagnostic(&error, &self.daemon.error_hint(&error)));
-        }
-        if let Some(deadline) = self.translator.histories.next_deadline() {
-            self.next_relist_at = self.next_relist_at.min(deadline.into());
-        }
-        Ok(self.translator.translate())
-    }
-
-    async fn changed(&mut self) -> Result<(), Diagnostic> {
-        loop {
-            let happened = tokio::select! {
-                happened = next_event(&mut self.events) => happened,
-                () = tokio::time::sleep_until(self.next_relist_at), if self.events.is_some() => return Ok(()),
-            };
-            match happened {
-                Some((event, arrived_at)) => {
-                    let is_signal = matches!(event, Event::Signal(..));
-                    if self.handle_event(event, arrived_at).await {
-                        self.is_list_current = is_signal;
-                        return Ok(());
-                    }
-                }
-                // Docker closed the stream or is unreachable.
-                None => {
-                    self.events = None;
-                    tokio::time::sleep(RETRY_DELAY).await;
-                    return Ok(());
-                }
-            }
-        }
-    }
-
-    fn expects_reregistration(&self) -> bool {
-        false
     }
 }
 

@@ -3,10 +3,12 @@ mod named_hosts;
 
 use std::net::IpAddr;
 
+use provider_api::ContainerEvent;
 use serde_json::{Value, json};
 
 use super::container::Health;
 use super::container_address::NetworkAddress;
+use super::events::Event;
 use super::*;
 
 /// The proxy is in networks whose names begin with `front`, and in a container.
