@@ -3,7 +3,7 @@
 
 use alerting::{AlertKey, Problem};
 use config::{Cause, Diagnostic};
-use site_status::{State, Verdict};
+use site_status::{Code, State, Verdict};
 
 /// Returns the problem to notify about.
 pub(crate) fn problem(finding: &Diagnostic) -> Option<(AlertKey, Problem)> {
@@ -19,12 +19,12 @@ pub(crate) fn verdict(finding: &Diagnostic) -> Option<Verdict> {
     Some(Verdict::new(State::Warning, code, cause).with_fix(fix))
 }
 
-fn identify(finding: &Diagnostic) -> Option<(&'static str, AlertKey)> {
+fn identify(finding: &Diagnostic) -> Option<(Code, AlertKey)> {
     let (_, name) = finding.object.as_ref()?.identity()?;
     match (finding.code, finding.cause()) {
-        ("stale-configuration", _) => Some(("cluster-stale", AlertKey::stale_node(name))),
+        ("stale-configuration", _) => Some((Code::ClusterStale, AlertKey::stale_node(name))),
         (_, Some(Cause::LostAccessControl)) => {
-            Some(("cluster-access-lost", AlertKey::lost_access_control(name)))
+            Some((Code::ClusterAccessLost, AlertKey::lost_access_control(name)))
         }
         _ => None,
     }

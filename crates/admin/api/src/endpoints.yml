@@ -484,6 +484,7 @@ parameters:
 types:
   Duration: String
   IpAddr: String
+  Code: String
   NonZeroU32: u32
   LatencyBuckets: Vec<Vec<u32>>
   Object: Map<Value>

@@ -11,6 +11,7 @@ use serde::Serialize;
 use tls::{Certificate, CertificateInfo, ChainTrust};
 use util::unix_seconds;
 
+use crate::code::Code;
 use crate::verdict::{OrderRef, State, Verdict, to_sentence};
 
 /// The `certificate` field of a site.
@@ -110,7 +111,7 @@ impl<'a> CertificateVerdicts<'a> {
         if !certificate.is_chain_validated() {
             if self.validation_time.get() > VALIDATION_TIME_MAX {
                 let cause = "The certificate chain has not been validated yet.";
-                return Some(Verdict::new(State::Unchecked, "certificate-unchecked", cause));
+                return Some(Verdict::new(State::Unchecked, Code::CertificateUnchecked, cause));
             }
             let start = Instant::now();
             certificate.validate_chain();
@@ -137,8 +138,7 @@ impl<'a> CertificateVerdicts<'a> {
             }
             Some(_) if verdict.state == State::Error => {
                 verdict.cause = format!("Renewal failed. {}", verdict.cause).into();
-                (verdict.state, verdict.code) =
-                    (State::Warning, "certificate-renewal-failed".into());
+                (verdict.state, verdict.code) = (State::Warning, Code::CertificateRenewalFailed);
             }
             Some(_) => {}
         }
@@ -148,20 +148,20 @@ impl<'a> CertificateVerdicts<'a> {
     fn missing_certificate_verdict(&self, hostname: &str, resolver: &str) -> Verdict {
         if hostname == "*" {
             let cause = "The default site has no hostname, so no certificate is checked.";
-            return Verdict::new(State::Unchecked, "certificate-unchecked", cause);
+            return Verdict::new(State::Unchecked, Code::CertificateUnchecked, cause);
         }
         if self.defers_missing {
             let cause = "The control node has sent no certificate.";
-            return Verdict::new(State::Unchecked, "certificate-unchecked", cause);
+            return Verdict::new(State::Unchecked, Code::CertificateUnchecked, cause);
         }
         let resolvers = &self.state.static_configuration.certificates_resolvers;
         let mut acme = resolvers.values().filter_map(|resolver| resolver.acme.as_ref());
         if resolver.is_empty() && acme.any(|acme| acme.on_demand.is_some()) {
             let cause = "The certificate depends on on-demand TLS.";
-            return Verdict::new(State::Unchecked, "certificate-on-demand", cause);
+            return Verdict::new(State::Unchecked, Code::CertificateOnDemand, cause);
         }
         let cause = "No certificate matches the hostname, so browsers reject the connection.";
-        let verdict = Verdict::new(State::Error, "certificate-missing", cause);
+        let verdict = Verdict::new(State::Error, Code::CertificateMissing, cause);
         match resolver {
             "" => verdict.with_fix("Select a certificate resolver, or add a certificate."),
             _ => verdict
@@ -177,7 +177,7 @@ impl Verdict {
             IssuanceStatus::Ordering => return pending_verdict(),
             IssuanceStatus::Valid { .. } => {
                 let cause = "The certificate renews automatically.";
-                (Self::new(State::Ok, "certificate-valid", cause), None)
+                (Self::new(State::Ok, Code::CertificateValid, cause), None)
             }
             IssuanceStatus::Waiting { why, failure, next_try } => {
                 (failed_order_verdict(why, failure.advice()), Some(next_try.clone()))
@@ -193,11 +193,11 @@ impl Verdict {
 }
 
 fn pending_verdict() -> Verdict {
-    Verdict::new(State::Warning, "certificate-pending", "A certificate is being ordered.")
+    Verdict::new(State::Warning, Code::CertificatePending, "A certificate is being ordered.")
 }
 
 fn failed_order_verdict(reason: &str, advice: Option<IssuanceAdvice>) -> Verdict {
-    let failed = |cause: String| Verdict::new(State::Error, "certificate-order-failed", cause);
+    let failed = |cause: String| Verdict::new(State::Error, Code::CertificateOrderFailed, cause);
     let Some(IssuanceAdvice { cause, fix }) = advice else {
         return failed(to_sentence(&format!("the certificate order failed: {reason}")));
     };
@@ -213,17 +213,17 @@ fn chain_verdict(certificate: &Certificate, lacks_san: bool, now: i64) -> Option
         Verdict::new(state, code, cause).with_fix("Use your CA's current chain.")
     };
     let untrusted = |state, cause: &str, fix: &'static str| {
-        Verdict::new(state, "certificate-untrusted", cause.to_owned()).with_fix(fix)
+        Verdict::new(state, Code::CertificateUntrusted, cause.to_owned()).with_fix(fix)
     };
     let lifetime = chain.not_after.saturating_sub(chain.not_before);
     let expires_first = chain.not_after < info.not_after.min(now + warning_period(lifetime));
     Some(match &chain.trust {
         _ if chain.not_after < now => {
-            dated(State::Error, "certificate-expired", "expired on", chain.not_after)
+            dated(State::Error, Code::CertificateExpired, "expired on", chain.not_after)
         }
         _ if chain.not_before > now => dated(
             State::Error,
-            "certificate-not-yet-valid",
+            Code::CertificateNotYetValid,
             "is not valid before",
             chain.not_before,
         ),
@@ -247,11 +247,11 @@ fn chain_verdict(certificate: &Certificate, lacks_san: bool, now: i64) -> Option
             "Use a certificate that has it as a subject alternative name.",
         ),
         _ if expires_first => {
-            dated(State::Warning, "certificate-expiring", "expires on", chain.not_after)
+            dated(State::Warning, Code::CertificateExpiring, "expires on", chain.not_after)
         }
         ChainTrust::UnknownIssuer(name) => {
             let cause = format!("The issuer {name} is a private root or a missing intermediate.");
-            Verdict::new(State::Unchecked, "certificate-unknown-issuer", cause)
+            Verdict::new(State::Unchecked, Code::CertificateUnknownIssuer, cause)
                 .with_fix("Append the issuer's certificate to the certificate file.")
         }
         ChainTrust::System | ChainTrust::PrivateCa => return None,
@@ -273,18 +273,19 @@ fn check_validity(info: &CertificateInfo, now: i64) -> Verdict {
     };
     let replace = "Replace the certificate, or select a certificate resolver.";
     if info.not_after < now {
-        verdict(State::Error, "certificate-expired", "expired on", info.not_after).with_fix(replace)
+        verdict(State::Error, Code::CertificateExpired, "expired on", info.not_after)
+            .with_fix(replace)
     } else if info.not_before > now {
-        verdict(State::Error, "certificate-not-yet-valid", "is not valid before", info.not_before)
+        verdict(State::Error, Code::CertificateNotYetValid, "is not valid before", info.not_before)
             .with_fix("Check this server's clock.")
     } else if info.not_after - now < warning_period(info.not_after - info.not_before) {
-        verdict(State::Warning, "certificate-expiring", "expires on", info.not_after)
+        verdict(State::Warning, Code::CertificateExpiring, "expires on", info.not_after)
             .with_fix(replace)
     } else if info.issuer_name == info.subject_name {
         let cause = "The certificate is self-signed. Only clients that trust it can connect.";
-        Verdict::new(State::Unchecked, "certificate-self-signed", cause)
+        Verdict::new(State::Unchecked, Code::CertificateSelfSigned, cause)
     } else {
-        verdict(State::Ok, "certificate-valid", "is valid until", info.not_after)
+        verdict(State::Ok, Code::CertificateValid, "is valid until", info.not_after)
     }
 }
 

@@ -11,14 +11,10 @@ use routing::site_check::{CheckHandler, CheckOutcome, SiteCheckReport};
 use telemetry::ReasonCode;
 use util::url::{UrlParts, split_host_port};
 
+use crate::code::Code;
 use crate::site_routes::{Expectation, VisitTarget};
 use crate::verdict::{ObjectKind, State, Verdict};
 
-/// The verdict for servers that accept no connection. Their own status then reports it.
-pub(crate) const UNREACHABLE: &str = "upstream-unreachable";
-/// The check was denied before it reached a server.
-pub(crate) const DENIED: &str = "requests-denied";
-pub(crate) const MAINTENANCE: &str = "requests-maintenance";
 pub(crate) const SERVER_NAME_ADVICE: &str =
     "Set `serverName` to the site's hostname in a servers transport.";
 
@@ -30,8 +26,8 @@ pub(crate) fn judge(
     let mut judged =
         Vec::from_iter(report.outcomes.iter().map(|it| (it, judge_outcome(state, target, it))));
     // A fixed error page as a fallback neither closes the site nor keeps it up.
-    if judged.iter().any(|(_, it)| it.code != MAINTENANCE) {
-        judged.retain(|(_, it)| it.code != MAINTENANCE);
+    if judged.iter().any(|(_, it)| it.code != Code::RequestsMaintenance) {
+        judged.retain(|(_, it)| it.code != Code::RequestsMaintenance);
     }
     if let Some((name, error)) = report.auth_failures.first() {
         // That error quotes the response, which may echo the middleware's credentials.
@@ -40,8 +36,8 @@ pub(crate) fn judge(
             _ => error,
         };
         let (code, noun) = match state.active_middleware(name).map(|settings| settings.kind()) {
-            Some("rateLimit" | "crowdsec" | "sablier") => ("requests-failing", "service"),
-            _ => ("auth-unavailable", "authentication service"),
+            Some("rateLimit" | "crowdsec" | "sablier") => (Code::RequestsFailing, "service"),
+            _ => (Code::AuthUnavailable, "authentication service"),
         };
         let cause = format!("The {noun} of `{name}` is unavailable: {error}.");
         return Verdict::new(State::Error, code, cause)
@@ -51,11 +47,11 @@ pub(crate) fn judge(
             .with_object(ObjectKind::Middlewares, name);
     }
     let Some((_, worst)) =
-        judged.iter().rev().max_by_key(|(_, it)| (it.state, it.code != UNREACHABLE))
+        judged.iter().rev().max_by_key(|(_, it)| (it.state, it.code != Code::UpstreamUnreachable))
     else {
         return Verdict::new(
             State::Unchecked,
-            "requests-unchecked",
+            Code::RequestsUnchecked,
             "The check reached no server.",
         );
     };
@@ -63,8 +59,9 @@ pub(crate) fn judge(
     let failed = judged.iter().filter(|(_, it)| it.state == State::Error).count();
     if failed > 0 && total > 1 {
         // A standby gets nothing while a primary accepts connections, even if that one fails.
-        let uses_standby =
-            judged.iter().all(|(outcome, it)| outcome.is_standby || it.code == UNREACHABLE);
+        let uses_standby = judged
+            .iter()
+            .all(|(outcome, it)| outcome.is_standby || it.code == Code::UpstreamUnreachable);
         let mut working = judged.iter().filter(|(_, it)| it.state != State::Error);
         if working.any(|(outcome, _)| uses_standby || !outcome.is_standby) {
             worst.state = State::Warning;
@@ -96,18 +93,18 @@ pub(crate) fn judge_outcome(
     }
     match &outcome.handler {
         CheckHandler::Listener => failed(
-            "route-closed",
+            Code::RouteClosed,
             format!("The entry point `{what}` is not open."),
             "See the log for why.",
         ),
         CheckHandler::Tls => {
             let fix = "Check the TLS options: versions, cipher suites and ALPN must suit the certificate and browsers.";
-            failed("tls-failed", format!("The TLS handshake fails: {what}."), fix)
+            failed(Code::TlsFailed, format!("The TLS handshake fails: {what}."), fix)
         }
         CheckHandler::Routing(reason) => {
             let reason = reason.map_or("rejected", ReasonCode::as_str);
             let cause = format!("`{}` gets {what} ({reason}).", target.url());
-            failed("route-missing", cause, "Trace this URL on the Explain page.")
+            failed(Code::RouteMissing, cause, "Trace this URL on the Explain page.")
         }
         CheckHandler::Server { service, server, has_health_check } => {
             let url = redacted_url(&server.url);
@@ -118,7 +115,7 @@ pub(crate) fn judge_outcome(
             let verdict = match error {
                 Some(error) if is_unreachable(error) => {
                     let cause = format!("`{url}` is unreachable: {}.", error.message());
-                    failed(UNREACHABLE, cause, connection_advice(error.reason))
+                    failed(Code::UpstreamUnreachable, cause, connection_advice(error.reason))
                 }
                 None if status == 404 && is_home && server.scheme.is_cgi_gateway() => {
                     no_home_page(&what)
@@ -128,18 +125,18 @@ pub(crate) fn judge_outcome(
                     let cause = format!(
                         "`{url}` returns 421: the TLS server name (SNI) is missing, or does not match the hostname."
                     );
-                    failed("upstream-failing", cause, SERVER_NAME_ADVICE)
+                    failed(Code::UpstreamFailing, cause, SERVER_NAME_ADVICE)
                 }
                 _ => {
                     let cause = format!("`{url}` fails on `GET {path}`: {what}.");
-                    failed("upstream-failing", cause, "Check the application's log.")
+                    failed(Code::UpstreamFailing, cause, "Check the application's log.")
                 }
             };
             verdict.with_object(ObjectKind::Services, service)
         }
         CheckHandler::LocalService(name) if &**name == "closed@internal" => {
             let cause = "The router is disabled, and denies all requests.".to_owned();
-            failed("configuration-error", cause, "See Diagnostics for its error.")
+            failed(Code::ConfigurationError, cause, "See Diagnostics for its error.")
         }
         _ if status < 400 => passed(target, status),
         CheckHandler::Middleware(name) => {
@@ -182,15 +179,20 @@ pub(crate) fn failed_servers(
     for (service, server, status, verdict) in &judged {
         let has_page =
             passed.iter().any(|(other, _, status, _)| other == service && *status < Some(400));
-        if verdict.state == State::Error && verdict.code != UNREACHABLE && !passed.is_empty() {
+        if verdict.state == State::Error
+            && verdict.code != Code::UpstreamUnreachable
+            && !passed.is_empty()
+        {
             failed.push((server.endpoint.id, verdict.clone()));
         } else if *status == Some(404) && has_page {
             let cause = format!(
                 "`{}` returns 404 for a page that others serve.",
                 redacted_url(&server.url)
             );
-            failed
-                .push((server.endpoint.id, Verdict::new(State::Error, "upstream-failing", cause)));
+            failed.push((
+                server.endpoint.id,
+                Verdict::new(State::Error, Code::UpstreamFailing, cause),
+            ));
         }
     }
     failed
@@ -212,7 +214,7 @@ fn judge_expected(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdic
     };
     let cause = format!("`{}` responds with status {status} instead of {expected}.", target.url());
     Some(
-        Verdict::new(State::Error, "upstream-failing", cause)
+        Verdict::new(State::Error, Code::UpstreamFailing, cause)
             .with_fix("Check the application's log, or correct the site's check.")
             .with_object(ObjectKind::Services, service),
     )
@@ -230,7 +232,7 @@ fn judge_redirect(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdic
         || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified());
     (is_internal && host != target.request.host).then(|| {
         let cause = format!("`{}` redirects to the internal address `{host}`.", target.url());
-        Verdict::new(State::Error, "route-external", cause)
+        Verdict::new(State::Error, Code::RouteExternal, cause)
             .with_fix("Set the application's public URL.")
             .with_object(ObjectKind::Services, service)
     })
@@ -264,7 +266,7 @@ pub(crate) fn grade(
                 Some(CheckGrade::Success)
             }
             (CheckHandler::Server { .. }, ..500) => Some(CheckGrade::ClientError),
-            (CheckHandler::LocalService(_), _) if verdict.code == "upstream-index" => {
+            (CheckHandler::LocalService(_), _) if verdict.code == Code::UpstreamIndex => {
                 Some(CheckGrade::ClientError)
             }
             _ => None,
@@ -294,12 +296,15 @@ fn judge_local(
         ("respond", 404) if target.request.host == "site-check" => passed(target, status),
         ("respond" | "maintenance", _) | ("nginx", 503) if path == "/" => Verdict::maintenance(),
         ("respond" | "maintenance", _) => passed(target, status),
-        ("nginx" | "ingressNGINX", 401 | 403) => Verdict::new(State::Unchecked, DENIED, cause),
+        ("nginx" | "ingressNGINX", 401 | 403) => {
+            Verdict::new(State::Unchecked, Code::RequestsDenied, cause)
+        }
         ("files" | "statiq" | "nginx", ..500) if path == "/" => no_home_page(what),
         ("files" | "statiq" | "nginx", ..500) => passed(target, status),
         // A rule may deny only the check's address or user agent.
-        (_, ..500) => Verdict::new(State::Warning, DENIED, cause).with_fix("Check its settings."),
-        _ => Verdict::new(State::Error, "requests-failing", cause)
+        (_, ..500) => Verdict::new(State::Warning, Code::RequestsDenied, cause)
+            .with_fix("Check its settings."),
+        _ => Verdict::new(State::Error, Code::RequestsFailing, cause)
             .with_fix("Check its settings and the log."),
     }
 }
@@ -310,7 +315,7 @@ pub(crate) fn is_unreachable(error: &ProxyError) -> bool {
 
 fn passed(target: &VisitTarget, status: u16) -> Verdict {
     let cause = format!("`{}` responds with status {status}.", target.url());
-    Verdict::new(State::Ok, "upstream-verified", cause)
+    Verdict::new(State::Ok, Code::UpstreamVerified, cause)
 }
 
 fn connection_advice(reason: ReasonCode) -> &'static str {
@@ -328,7 +333,7 @@ fn connection_advice(reason: ReasonCode) -> &'static str {
 }
 
 fn no_home_page(what: &str) -> Verdict {
-    Verdict::new(State::Warning, "upstream-index", format!("The home page returns {what}."))
+    Verdict::new(State::Warning, Code::UpstreamIndex, format!("The home page returns {what}."))
         .with_fix("Check that the directory has an index file, and that the server can read it.")
 }
 
@@ -336,7 +341,7 @@ impl Verdict {
     pub(crate) fn maintenance() -> Self {
         Self::new(
             State::Unchecked,
-            MAINTENANCE,
+            Code::RequestsMaintenance,
             "Visitors get a fixed error response, as configured.",
         )
     }

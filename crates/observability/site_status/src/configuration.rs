@@ -8,6 +8,7 @@ use config::decode_dynamic::ConfigObjectKind;
 use control::ControlPlaneState;
 use routing::compile::{CompileError, ObjectStatus};
 
+use crate::code::Code;
 use crate::verdict::{ObjectKind, State, Verdict, to_sentence};
 
 /// The HTTP objects that do not work as configured.
@@ -89,9 +90,13 @@ fn evaluate(
 ) -> Option<Verdict> {
     let state = if status == ObjectStatus::Disabled { State::Error } else { State::Warning };
     // A finding has the location and a suggestion, which Traefik's error text lacks.
-    finding
-        .map(|finding| diagnostic_verdict(state, finding))
-        .or_else(|| Some(Verdict::new(state, CODE, to_sentence(&errors.first()?.plain_message()))))
+    finding.map(|finding| diagnostic_verdict(state, finding)).or_else(|| {
+        Some(Verdict::new(
+            state,
+            Code::ConfigurationError,
+            to_sentence(&errors.first()?.plain_message()),
+        ))
+    })
 }
 
 fn diagnostic_verdict(state: State, finding: &Diagnostic) -> Verdict {
@@ -99,11 +104,9 @@ fn diagnostic_verdict(state: State, finding: &Diagnostic) -> Verdict {
         Some(place) => format!("{} (`{place}`)", finding.message),
         None => finding.message.clone(),
     };
-    let verdict = Verdict::new(state, CODE, to_sentence(&cause));
+    let verdict = Verdict::new(state, Code::ConfigurationError, to_sentence(&cause));
     match &finding.hint {
         Some(hint) => verdict.with_fix(to_sentence(hint)),
         None => verdict,
     }
 }
-
-const CODE: &str = "configuration-error";

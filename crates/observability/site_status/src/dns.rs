@@ -3,12 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::time::{Duration, SystemTime};
 
+use crate::code::Code;
 use crate::verdict::{State, Verdict};
 
 /// Resolves a hostname with the system resolver. Never connects to the addresses.
 pub(crate) async fn check(hostname: &str) -> Verdict {
     if hostname.contains('*') {
-        return Verdict::new(State::Unchecked, "dns-unchecked", "Wildcards are not looked up.");
+        return Verdict::new(State::Unchecked, Code::DnsUnchecked, "Wildcards are not looked up.");
     }
     evaluate(hostname, resolve(hostname).await).with_time(SystemTime::now())
 }
@@ -34,7 +35,7 @@ fn evaluate(hostname: &str, result: Result<Vec<IpAddr>, String>) -> Verdict {
         Ok(addresses) if addresses.is_empty() => {
             return Verdict::new(
                 State::Error,
-                "dns-missing",
+                Code::DnsMissing,
                 format!("{hostname} has no DNS record."),
             )
             .with_fix("Create an A or AAAA record with this server's public address.");
@@ -42,7 +43,7 @@ fn evaluate(hostname: &str, result: Result<Vec<IpAddr>, String>) -> Verdict {
         Ok(addresses) => addresses,
         Err(error) => {
             let cause = format!("The DNS lookup of {hostname} failed: {error}.");
-            return Verdict::new(State::Warning, "dns-failed", cause).with_fix(
+            return Verdict::new(State::Warning, Code::DnsFailed, cause).with_fix(
                 "Check the DNS record, its nameservers, and this server's DNS resolver.",
             );
         }
@@ -52,16 +53,16 @@ fn evaluate(hostname: &str, result: Result<Vec<IpAddr>, String>) -> Verdict {
     if addresses.iter().any(IpAddr::is_loopback) && hostname.rsplit('.').next() != Some("localhost")
     {
         let cause = format!("{hostname} resolves to {listed}, which other machines cannot reach.");
-        return Verdict::new(State::Unchecked, "dns-loopback", cause).with_fix(
+        return Verdict::new(State::Unchecked, Code::DnsLoopback, cause).with_fix(
             "If `/etc/hosts` lists the name, check its DNS record from another machine.",
         );
     }
     if addresses.iter().all(is_local) {
         let cause = format!("{hostname} resolves to this server ({listed}).");
-        return Verdict::new(State::Ok, "dns-verified", cause);
+        return Verdict::new(State::Ok, Code::DnsVerified, cause);
     }
     // NAT, a load balancer or a CDN may forward these addresses, so this is not a failure.
-    Verdict::new(State::Unchecked, "dns-external", format!("{hostname} resolves to {listed}."))
+    Verdict::new(State::Unchecked, Code::DnsExternal, format!("{hostname} resolves to {listed}."))
         .with_fix(
             "Check that each address belongs to this server, or to its NAT, load balancer or CDN.",
         )
@@ -83,10 +84,10 @@ mod tests {
     fn dns_status_is_verified_only_if_all_addresses_belong_to_this_host() {
         let code = |result| evaluate("a.localhost", result).code;
         let (local, blocked) = (Ipv4Addr::LOCALHOST.into(), Ipv4Addr::UNSPECIFIED.into());
-        assert_eq!(code(Ok(vec![local])), "dns-verified");
-        assert_eq!(evaluate("a.example", Ok(vec![local])).code, "dns-loopback");
-        assert_eq!(code(Ok(vec![local, blocked])), "dns-external");
-        assert_eq!(code(Ok(Vec::new())), "dns-missing");
-        assert_eq!(code(Err("timeout".to_owned())), "dns-failed");
+        assert_eq!(code(Ok(vec![local])), Code::DnsVerified);
+        assert_eq!(evaluate("a.example", Ok(vec![local])).code, Code::DnsLoopback);
+        assert_eq!(code(Ok(vec![local, blocked])), Code::DnsExternal);
+        assert_eq!(code(Ok(Vec::new())), Code::DnsMissing);
+        assert_eq!(code(Err("timeout".to_owned())), Code::DnsFailed);
     }
 }

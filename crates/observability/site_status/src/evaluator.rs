@@ -16,7 +16,7 @@ use telemetry::traffic::{TrafficRates, TrafficScope, TrafficStats};
 use crate::access::SiteAccess;
 use crate::certificate::{CertificateStatus, CertificateVerdicts};
 use crate::change_log::SiteChange;
-use crate::check_verdict::MAINTENANCE;
+use crate::code::{Aspect, Code};
 use crate::counters::Rates;
 use crate::indexed_router::IndexedRouter;
 use crate::lock;
@@ -24,7 +24,7 @@ use crate::observations::{Observation, RemoteObservations};
 use crate::probes::StatusProbes;
 use crate::service_tree::reachable_balancers;
 use crate::site_index::{Site, SiteIndex};
-use crate::site_routes::{SHADOWED, SiteRoutes};
+use crate::site_routes::SiteRoutes;
 use crate::traffic_evidence::TrafficEvidence;
 use crate::upstream::{PoolMember, ServiceVerdicts, drained_machines};
 use crate::verdict::{ObjectKind, State, Verdict};
@@ -129,7 +129,7 @@ impl<'a> StatusEvaluator<'a> {
     fn site_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
         let mut all =
             Vec::from_iter(site.routers.iter().flat_map(|it| self.route_verdicts(it, site)));
-        all.sort_by_key(|it| it.code != MAINTENANCE);
+        all.sort_by_key(|it| it.code != Code::RequestsMaintenance);
         all
     }
 
@@ -137,7 +137,7 @@ impl<'a> StatusEvaluator<'a> {
     pub(crate) fn route_verdicts(&self, router: &IndexedRouter, site: &Site) -> Vec<Arc<Verdict>> {
         let mut all =
             for_site(router, self.router_verdicts(router, std::slice::from_ref(&site.hostname)));
-        all.retain(|it| it.code != SHADOWED || it.is_problem());
+        all.retain(|it| it.code != Code::RouteShadowed || it.is_problem());
         all
     }
 
@@ -176,7 +176,7 @@ impl<'a> StatusEvaluator<'a> {
             } else {
                 "The site is not monitored."
             };
-            Arc::new(Verdict::new(State::Unchecked, "requests-unchecked", cause))
+            Arc::new(Verdict::new(State::Unchecked, Code::RequestsUnchecked, cause))
         })
     }
 
@@ -231,10 +231,14 @@ impl<'a> StatusEvaluator<'a> {
             );
             if hostnames.is_empty() {
                 let cause = "The rule has no hostname, so no certificate is checked.";
-                all.push(Arc::new(Verdict::new(State::Unchecked, "certificate-unchecked", cause)));
+                all.push(Arc::new(Verdict::new(
+                    State::Unchecked,
+                    Code::CertificateUnchecked,
+                    cause,
+                )));
             }
         }
-        all.sort_by_key(|it| (it.code != "upstream-crashed", it.code == "tls-failed"));
+        all.sort_by_key(|it| (it.code != Code::UpstreamCrashed, it.code == Code::TlsFailed));
         all
     }
 
@@ -264,8 +268,8 @@ impl<'a> StatusEvaluator<'a> {
             self.state.runtime.middlewares.get(name).is_some_and(|it| it.is_build_attempted);
         self.index.config_problems.get(ObjectKind::Middlewares, name).unwrap_or_else(|| {
             Arc::new(match is_built {
-                true => Verdict::new(State::Ok, "configuration-valid", "The options are valid."),
-                false => Verdict::new(State::Unchecked, "configuration-unused", "Not in use."),
+                true => Verdict::new(State::Ok, Code::ConfigurationValid, "The options are valid."),
+                false => Verdict::new(State::Unchecked, Code::ConfigurationUnused, "Not in use."),
             })
         })
     }
@@ -273,7 +277,7 @@ impl<'a> StatusEvaluator<'a> {
     pub fn site_upstream_verdict(&self, site: &Site) -> Arc<Verdict> {
         let all =
             site.routers.iter().flat_map(|it| for_site(it, self.path_verdicts(it, Some(site))));
-        let local = Verdict::worst(all.filter(|it| it.code.starts_with("upstream-")))
+        let local = Verdict::worst(all.filter(|it| it.code.aspect() == Aspect::Upstream))
             .unwrap_or_else(inactive_verdict);
         self.remote.verdict(&site.hostname, |it| &it.upstream, local)
     }
@@ -288,7 +292,8 @@ impl<'a> StatusEvaluator<'a> {
     }
 
     pub fn dns_verdict(&self, site: &Site) -> Arc<Verdict> {
-        let unchecked = || Verdict::new(State::Unchecked, "dns-unchecked", "Not checked recently.");
+        let unchecked =
+            || Verdict::new(State::Unchecked, Code::DnsUnchecked, "Not checked recently.");
         self.probes.dns_verdict(&site.hostname).unwrap_or_else(|| Arc::new(unchecked()))
     }
 
@@ -345,11 +350,11 @@ pub fn is_disabled_admin_router(state: &ControlPlaneState, name: &str) -> bool {
 /// Drops a parent's doubts about its upstreams: checks and traffic settle them for its children.
 fn for_site(router: &IndexedRouter, mut verdicts: Vec<Arc<Verdict>>) -> Vec<Arc<Verdict>> {
     if !router.descendants.is_empty() {
-        verdicts.retain(|it| it.state != State::Unchecked || !it.code.starts_with("upstream-"));
+        verdicts.retain(|it| it.state != State::Unchecked || it.code.aspect() != Aspect::Upstream);
     }
     verdicts
 }
 
 fn inactive_verdict() -> Arc<Verdict> {
-    Arc::new(Verdict::new(State::Unchecked, "upstream-inactive", "The service is not in use."))
+    Arc::new(Verdict::new(State::Unchecked, Code::UpstreamInactive, "The service is not in use."))
 }

@@ -15,6 +15,7 @@ use routing::qualify;
 use telemetry::visits::UsedSites;
 
 use crate::change_log::ChangeLog;
+use crate::code::Code;
 use crate::indexed_router::{
     IndexedRouter, NamedRouter, condition_count, hostnames, may_share_entry_point,
 };
@@ -267,11 +268,11 @@ pub(crate) fn instance_verdict(state: State, instance: &FailedInstance) -> Verdi
         None => "Check its log, and start it again. Remove it if it is not needed.",
     };
     if instance.kind != InstanceFailure::Unexplained {
-        return Verdict::new(state, "upstream-crashed", instance.cause.clone()).with_fix(fix);
+        return Verdict::new(state, Code::UpstreamCrashed, instance.cause.clone()).with_fix(fix);
     }
     let doubt =
         "Visitors get errors. Ferrovia cannot tell whether the site was retired or has failed.";
-    Verdict::new(state, GONE, format!("{} {doubt}", instance.cause)).with_fix(fix)
+    Verdict::new(state, Code::UpstreamGone, format!("{} {doubt}", instance.cause)).with_fix(fix)
 }
 
 pub(crate) fn is_confirmed(instance: &FailedInstance) -> bool {
@@ -333,8 +334,6 @@ impl<'a> WholeSites<'a> {
         condition_count(router) == 0 && !names.is_empty() && names.iter().all(is_served)
     }
 }
-
-pub(crate) const GONE: &str = "upstream-gone";
 
 #[cfg(test)]
 mod tests {

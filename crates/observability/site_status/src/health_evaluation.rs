@@ -12,9 +12,8 @@ use availability::{Decision, VisitorSignal};
 use balance::AdminState;
 
 use self::servers::{ServerGroup, ServerHistories};
-use crate::check_verdict::{MAINTENANCE, UNREACHABLE};
+use crate::code::{Aspect, Code};
 use crate::evaluator::StatusEvaluator;
-use crate::failed_instances::GONE;
 use crate::indexed_router::{IndexedRouter, may_share_entry_point};
 use crate::site_health::{SiteHealth, SiteHealthMap};
 use crate::site_index::Site;
@@ -104,7 +103,7 @@ impl<'a> HealthEvaluation<'a> {
     fn add_site(&mut self, site: &'a Site) {
         let key = AlertKey::site(&site.hostname);
         let mut routes = Vec::from_iter(site.routers.iter().map(|it| self.site_route(it, site)));
-        if has_code(&routes[0].evidence.verdicts, MAINTENANCE) {
+        if has_code(&routes[0].evidence.verdicts, Code::RequestsMaintenance) {
             let open = self.open_parts(&key).cloned().chain([key.clone()]);
             return self.all.extend(open.map(|key| (key, SiteHealth::Maintenance)));
         }
@@ -190,7 +189,7 @@ impl<'a> HealthEvaluation<'a> {
         let status = self.status;
         let mut verdicts = status.route_verdicts(router, site);
         // This machine's resolver need not know the names that visitors use.
-        verdicts.retain(|verdict| !verdict.code.starts_with("dns-"));
+        verdicts.retain(|verdict| verdict.code.aspect() != Aspect::Dns);
         let awaits_check = || {
             site.is_monitored
                 && status
@@ -202,8 +201,10 @@ impl<'a> HealthEvaluation<'a> {
         };
         let is_verified = match status.check_verdict(router, site) {
             // A retried order is pending again, but there is still no certificate.
-            _ if has_code(&verdicts, "certificate-pending") => Some(false),
-            Some(check) => Some(check.code != UNREACHABLE || check.state != State::Error),
+            _ if has_code(&verdicts, Code::CertificatePending) => Some(false),
+            Some(check) => {
+                Some(check.code != Code::UpstreamUnreachable || check.state != State::Error)
+            }
             None => awaits_check().then_some(false),
         };
         let decision = status
@@ -225,7 +226,7 @@ impl<'a> HealthEvaluation<'a> {
         let key = AlertKey::site(&subject);
         let mut verdicts = self.status.router_verdicts(router, &[]);
         // Findings have their own alerts.
-        verdicts.retain(|verdict| verdict.code != "configuration-error");
+        verdicts.retain(|verdict| verdict.code != Code::ConfigurationError);
         let decision =
             self.status.probes.visitors.last_decision(&router.subject(), "").unwrap_or_default();
         let evidence = RouteEvidence {
@@ -251,7 +252,8 @@ impl<'a> HealthEvaluation<'a> {
             && servers
                 .iter()
                 .any(|it| it.subject.endpoint.overrides.admin_state() != AdminState::Ready);
-        if is_drained && !has_code(verdicts, "upstream-crashed") || has_code(verdicts, MAINTENANCE)
+        if is_drained && !has_code(verdicts, Code::UpstreamCrashed)
+            || has_code(verdicts, Code::RequestsMaintenance)
         {
             return SiteHealth::Maintenance;
         }
@@ -264,16 +266,20 @@ impl<'a> HealthEvaluation<'a> {
             problem.is_certificate = Some(is_certificate(error));
             return SiteHealth::Down { problem, since };
         }
-        if verdicts.iter().any(|verdict| verdict.is_written_empty() || verdict.code == GONE) {
+        if verdicts
+            .iter()
+            .any(|verdict| verdict.is_written_empty() || verdict.code == Code::UpstreamGone)
+        {
             return SiteHealth::Removed;
         }
         let is_visited =
             matches!(decision.visitors, VisitorSignal::Working | VisitorSignal::Degraded { .. });
-        let is_doubtful = |verdict: &Arc<Verdict>| match &*verdict.code {
-            "upstream-unchecked" => {
+        let is_doubtful = |verdict: &Arc<Verdict>| match verdict.code {
+            Code::UpstreamUnchecked => {
                 !servers.is_empty() && !servers.iter().any(|it| self.is_connectable(it))
             }
-            code => matches!(code, "upstream-failing" | "auth-unchecked" | "requests-unchecked"),
+            Code::UpstreamFailing | Code::AuthUnchecked | Code::RequestsUnchecked => true,
+            _ => false,
         };
         let is_up = is_verified.unwrap_or_else(|| {
             is_visited || !verdicts.is_empty() && !verdicts.iter().any(is_doubtful)
@@ -343,9 +349,9 @@ fn to_problem(verdict: &Verdict, servers: &[PoolMember<'_>]) -> Problem {
 }
 
 fn is_certificate(verdict: &Verdict) -> bool {
-    verdict.code.starts_with("certificate-") || verdict.code == "tls-failed"
+    verdict.code.aspect() == Aspect::Certificate
 }
 
-fn has_code(verdicts: &[Arc<Verdict>], code: &str) -> bool {
+fn has_code(verdicts: &[Arc<Verdict>], code: Code) -> bool {
     verdicts.iter().any(|verdict| verdict.code == code)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::code::Code;
 use crate::counters::Rates;
 use crate::verdict::{State, Verdict};
 
@@ -61,7 +62,7 @@ impl RemoteObservations {
             Some(other) if self.excludes_local || outranks(other, &local) => Arc::clone(other),
             None if self.excludes_local => {
                 let cause = "The node has reported no status.";
-                Arc::new(Verdict::new(State::Unchecked, "node-unchecked", cause))
+                Arc::new(Verdict::new(State::Unchecked, Code::NodeUnchecked, cause))
             }
             _ => local,
         }

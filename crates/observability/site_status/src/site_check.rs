@@ -16,9 +16,10 @@ use util::url::{UrlParts, split_host_port};
 
 use crate::access::SiteAccess;
 use crate::check_verdict::{
-    DENIED, failed_servers, grade, is_challenge, is_unreachable, judge, judge_outcome,
+    failed_servers, grade, is_challenge, is_unreachable, judge, judge_outcome,
 };
-use crate::site_routes::{Expectation, SHADOWED, SiteRoutes, Visit, VisitTarget, entry_point_port};
+use crate::code::Code;
+use crate::site_routes::{Expectation, SiteRoutes, Visit, VisitTarget, entry_point_port};
 use crate::upstream::connect_probes;
 use crate::verdict::{State, Verdict};
 
@@ -142,9 +143,9 @@ impl<'a> SiteChecker<'a> {
         }
         if history.failure_count > 0 && verdict.state != State::Error {
             let cause = format!("{} It used to succeed.", verdict.cause);
-            verdict = Verdict::new(State::Error, "upstream-failing", cause).with_fix("Check the application. If this is intended, set the status that the site's check expects.");
+            verdict = Verdict::new(State::Error, Code::UpstreamFailing, cause).with_fix("Check the application. If this is intended, set the status that the site's check expects.");
         }
-        if verdict.code == DENIED {
+        if verdict.code == Code::RequestsDenied {
             join_all(connect_probes(&visit.router).into_iter().map(ConnectProbe::check)).await;
         }
         if verdict.state == State::Ok && self.routes.access.has_login() {
@@ -178,7 +179,7 @@ impl<'a> SiteChecker<'a> {
         let (mut target, mut seen) = (visit.target.clone(), Vec::new());
         if !self.may_send(visit, &target) {
             let cause = "The request might reach another router with access control.";
-            return Some(Verdict::new(State::Unchecked, SHADOWED, cause));
+            return Some(Verdict::new(State::Unchecked, Code::RouteShadowed, cause));
         }
         loop {
             *report = self.send(&target).await?;
@@ -201,7 +202,7 @@ impl<'a> SiteChecker<'a> {
                     "`{}` redirects to a scheme or port on which Ferrovia does not serve it.",
                     target.url()
                 );
-                let verdict = Verdict::new(State::Unchecked, "route-external", cause);
+                let verdict = Verdict::new(State::Unchecked, Code::RouteExternal, cause);
                 return Some(
                     verdict.with_fix(
                         "Turn on HTTPS for the site, unless a proxy in front provides it.",
@@ -214,7 +215,7 @@ impl<'a> SiteChecker<'a> {
             if seen.contains(&next) && !adds_port {
                 let cause = format!("`{}` redirects in a loop.", next.url());
                 let fix = "Check the site's redirects, and that the application honors `X-Forwarded-Proto`.";
-                return Some(Verdict::new(State::Error, "route-loop", cause).with_fix(fix));
+                return Some(Verdict::new(State::Error, Code::RouteLoop, cause).with_fix(fix));
             }
             if seen.contains(&next) || !self.may_send(visit, &next) {
                 return Some(verdict);
@@ -222,7 +223,7 @@ impl<'a> SiteChecker<'a> {
             if seen.len() > REDIRECTS_MAX {
                 let cause =
                     format!("`{}` redirects more than {REDIRECTS_MAX} times.", visit.target.url());
-                return Some(Verdict::new(State::Warning, "route-loop", cause));
+                return Some(Verdict::new(State::Warning, Code::RouteLoop, cause));
             }
             target = next;
         }

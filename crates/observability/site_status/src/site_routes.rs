@@ -14,6 +14,7 @@ use routing::rule::{ExampleRequest, ExampleRequestValues, Rule, TcpConnectionVie
 use routing::{EntryPointRoutes, Route, RouteTarget, RouterIndex, provider_of};
 
 use crate::access::{SiteAccess, redirects_to_https};
+use crate::code::Code;
 use crate::indexed_router::IndexedRouter;
 use crate::verdict::{ObjectKind, State, Verdict};
 
@@ -208,7 +209,7 @@ impl SiteRoutes {
         }
         let has_visit = visit.is_some();
         losses.retain(|(it, is_decisive)| {
-            *is_decisive || !has_won && (it.code == SHADOWED || !has_visit)
+            *is_decisive || !has_won && (it.code == Code::RouteShadowed || !has_visit)
         });
         if let Some(loss) = Verdict::worst(losses.into_iter().map(|(it, _)| Arc::new(it))) {
             self.losses.insert(router.name.clone(), loss);
@@ -424,9 +425,9 @@ fn fingerprint(route: &Route, visited: &str) -> u64 {
 fn shadow_verdict(router: &IndexedRouter, winner: &Route, is_intended: bool) -> Verdict {
     let cause = format!("The router `{}` takes the requests of `{}`.", winner.name, router.name);
     if is_intended {
-        return Verdict::new(State::Unchecked, SHADOWED, cause);
+        return Verdict::new(State::Unchecked, Code::RouteShadowed, cause);
     }
-    Verdict::new(State::Warning, SHADOWED, cause)
+    Verdict::new(State::Warning, Code::RouteShadowed, cause)
         .with_fix("Raise this router's `priority`, or narrow the other one's rule. Until then, only the other router's middlewares apply.")
         .with_object(ObjectKind::Routers, &router.name)
 }
@@ -436,10 +437,10 @@ fn takeover_verdict(router: &IndexedRouter, entry_point: &str, tcp: Option<&str>
         tcp.map_or("A disabled TCP router".to_owned(), |it| format!("The TCP router `{it}`"));
     let cause = format!("{subject} takes the connections on the entry point `{entry_point}`.");
     let state = if router.is_https_redirect { State::Warning } else { State::Error };
-    Verdict::new(state, "route-taken", cause).with_fix("Give the TCP router its own entry point.")
+    Verdict::new(state, Code::RouteTaken, cause)
+        .with_fix("Give the TCP router its own entry point.")
 }
 
-pub(crate) const SHADOWED: &str = "route-shadowed";
 /// A documentation address (RFC 5737), which no application trusts and no visitor has.
 const CLIENT_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// Routers per site that a check sends a request to.

@@ -14,6 +14,7 @@ use routing::layer4::{Layer4LoadBalancer, Layer4Service, Layer4ServiceKind};
 use routing::qualify;
 use telemetry::visits::VisitSubject;
 
+use crate::code::Code;
 use crate::evaluator::StatusEvaluator;
 use crate::failed_instances::{Instances, with_instances};
 use crate::lock;
@@ -107,7 +108,7 @@ impl<'a> StatusEvaluator<'a> {
             && !servers.is_empty()
         {
             let cause = "The servers accept connections, but no longer respond.";
-            verdict = Arc::new(Verdict::new(State::Error, "upstream-failing", cause));
+            verdict = Arc::new(Verdict::new(State::Error, Code::UpstreamFailing, cause));
         }
         TcpServiceStatus { name, key, verdict, decision, servers, instances }
     }

@@ -18,6 +18,7 @@ use routing::{
 };
 
 use crate::change_log::ChangeLog;
+use crate::code::Code;
 use crate::indexed_router::IndexedRouter;
 use crate::lock;
 use crate::service_tree::{children, reachable_balancers, used_balancers};
@@ -54,12 +55,15 @@ impl<'a> ServerSubject<'a> {
     pub fn verdict(self, now: Instant) -> Verdict {
         let unchecked = |code, cause: &'static str| Verdict::new(State::Unchecked, code, cause);
         if self.endpoint.overrides.admin_state() != AdminState::Ready {
-            return unchecked("upstream-drained", "An operator took the server out of rotation.");
+            return unchecked(
+                Code::UpstreamDrained,
+                "An operator took the server out of rotation.",
+            );
         }
         if let Some(problem) = self.health_problem(now).or_else(|| self.request_problem()) {
             return problem;
         }
-        let verified = |cause: &'static str| Verdict::new(State::Ok, "upstream-verified", cause);
+        let verified = |cause: &'static str| Verdict::new(State::Ok, Code::UpstreamVerified, cause);
         match (self.endpoint.outcomes.probe_passed_at(), self.has_health_check) {
             (Some(_), true) => verified("The upstream passes its health check."),
             (Some(time), false) if now.saturating_duration_since(time) < CHECK_RESULT_TTL => {
@@ -67,11 +71,13 @@ impl<'a> ServerSubject<'a> {
             }
             (None, true) if self.endpoint.health.check_streak() > 0 => {
                 let cause = format!("`{}` failed its last health check.", redacted_url(self.name));
-                Verdict::new(State::Warning, "upstream-failing", cause)
+                Verdict::new(State::Warning, Code::UpstreamFailing, cause)
             }
-            (None, true) => unchecked("upstream-unchecked", "Waiting for the next health check."),
+            (None, true) => {
+                unchecked(Code::UpstreamUnchecked, "Waiting for the next health check.")
+            }
             (_, false) => unchecked(
-                "upstream-unchecked",
+                Code::UpstreamUnchecked,
                 "No recent check or request shows that the upstream works.",
             ),
         }
@@ -83,20 +89,20 @@ impl<'a> ServerSubject<'a> {
         if let Some(host) = endpoint.hostname().filter(|_| endpoint.addresses.load().is_empty()) {
             let cause = format!("The upstream hostname `{host}` does not resolve.");
             let fix = "Correct the hostname, create its DNS record, or start its container.";
-            return Some(Verdict::new(State::Error, "upstream-unresolved", cause).with_fix(fix));
+            return Some(Verdict::new(State::Error, Code::UpstreamUnresolved, cause).with_fix(fix));
         }
         let now = CoarseInstant::from_instant(now);
         if endpoint.health.is_up(now) {
             return endpoint.health.is_ejected(now).then(|| {
                 let cause = format!("`{}` is ejected for its error rate.", redacted_url(self.name));
-                Verdict::new(State::Error, "upstream-ejected", cause)
+                Verdict::new(State::Error, Code::UpstreamEjected, cause)
                     .with_fix("Check the application's log.")
             });
         }
         let outage = endpoint.last_failures.outage();
         let why = outage.as_ref().map_or("health check failed", |outage| &outage.reason);
         let cause = format!("`{}` is down: {why}.", redacted_url(self.name));
-        let verdict = Verdict::new(State::Error, "upstream-down", cause)
+        let verdict = Verdict::new(State::Error, Code::UpstreamDown, cause)
             .with_fix("Check that the application is running and passes its health check.");
         Some(match outage {
             Some(outage) => verdict.with_time(outage.time),
@@ -119,13 +125,14 @@ impl<'a> ServerSubject<'a> {
         let failure = self.endpoint.last_failures.failure()?;
         let (code, fix) = match trend {
             RequestTrend::Unreachable if self.endpoint.is_tls => (
-                "upstream-unreachable",
+                Code::UpstreamUnreachable,
                 "Check that this address serves TLS with a trusted certificate. The site form can test and trust it.",
             ),
-            RequestTrend::Unreachable => {
-                ("upstream-unreachable", "Start the application, or correct the upstream address.")
-            }
-            _ => ("upstream-failing", "Check the application's log."),
+            RequestTrend::Unreachable => (
+                Code::UpstreamUnreachable,
+                "Start the application, or correct the upstream address.",
+            ),
+            _ => (Code::UpstreamFailing, "Check the application's log."),
         };
         let cause = format!("`{}` {what}: {}.", redacted_url(self.name), failure.reason);
         Some(Verdict::new(state, code, cause).with_fix(fix).with_time(failure.time))
@@ -265,7 +272,7 @@ impl<'a> ServiceVerdicts<'a> {
                 return Verdict::worst(upstreams.filter(|it| !it.is_written_empty()))
                     .unwrap_or_else(|| {
                         let cause = "The files of an `nginx` service are not checked.";
-                        own(Verdict::new(State::Unchecked, "upstream-unchecked", cause))
+                        own(Verdict::new(State::Unchecked, Code::UpstreamUnchecked, cause))
                     });
             }
             // The fallback gets nothing while the first service is reachable, even if it fails.
@@ -293,7 +300,7 @@ impl<'a> ServiceVerdicts<'a> {
             Ok(_) => index_file_verdict(files),
             Err(error) => {
                 let cause = format!("The directory `{}` is not accessible: {error}.", files.root);
-                Verdict::new(State::Error, "upstream-directory", cause)
+                Verdict::new(State::Error, Code::UpstreamDirectory, cause)
                     .with_fix("Create the directory, and make it readable for Ferrovia's user.")
             }
         }
@@ -309,16 +316,16 @@ fn index_file_verdict(files: &FileServer) -> Verdict {
     {
         Some((Err(error), path)) => {
             let cause = format!("The index file `{}` is not readable: {error}.", path.display());
-            Verdict::new(State::Error, "upstream-index", cause)
+            Verdict::new(State::Error, Code::UpstreamIndex, cause)
                 .with_fix("Make it readable for Ferrovia's user.")
         }
         Some((Ok(_), path)) if !path.is_symlink() && files.hide.is_empty() => {
-            Verdict::new(State::Ok, "upstream-local", "The index file is readable.")
+            Verdict::new(State::Ok, Code::UpstreamLocal, "The index file is readable.")
         }
         None if files.listing => Verdict::local_response(),
         _ => Verdict::new(
             State::Unchecked,
-            "upstream-unchecked",
+            Code::UpstreamUnchecked,
             "No recent check or request has found a file.",
         ),
     }
@@ -327,27 +334,35 @@ fn index_file_verdict(files: &FileServer) -> Verdict {
 impl Verdict {
     pub(crate) fn without_servers(is_lost: bool) -> Self {
         match is_lost {
-            true => Self::new(State::Error, EMPTY, "The service has lost its servers.")
-                .with_fix("Add a server, or remove the router."),
-            false => Self::new(State::Unchecked, EMPTY, "The service has no servers."),
+            true => {
+                Self::new(State::Error, Code::UpstreamEmpty, "The service has lost its servers.")
+                    .with_fix("Add a server, or remove the router.")
+            }
+            false => {
+                Self::new(State::Unchecked, Code::UpstreamEmpty, "The service has no servers.")
+            }
         }
     }
 
     pub(crate) fn all_drained() -> Self {
-        Self::new(State::Error, EMPTY, "Every server is drained, in maintenance, or has weight 0.")
+        Self::new(
+            State::Error,
+            Code::UpstreamEmpty,
+            "Every server is drained, in maintenance, or has weight 0.",
+        )
     }
 
     /// Returns `true` for a service that is written without servers, or scaled to zero.
     pub(crate) fn is_written_empty(&self) -> bool {
-        self.code == EMPTY && self.state == State::Unchecked
+        self.code == Code::UpstreamEmpty && self.state == State::Unchecked
     }
 
     pub(crate) fn serving() -> Self {
-        Self::new(State::Ok, "upstream-serving", "Requests succeeded within the last minute.")
+        Self::new(State::Ok, Code::UpstreamServing, "Requests succeeded within the last minute.")
     }
 
     pub(crate) fn local_response() -> Self {
-        Self::new(State::Ok, "upstream-local", "Ferrovia responds directly.")
+        Self::new(State::Ok, Code::UpstreamLocal, "Ferrovia responds directly.")
     }
 }
 
@@ -397,7 +412,6 @@ pub(crate) fn connect_probes(router: &IndexedRouter) -> Vec<ConnectProbe> {
     probes.take(CHECKED_SERVERS_MAX).collect()
 }
 
-const EMPTY: &str = "upstream-empty";
 /// How long a single check verifies a site, or a server that has no health check.
 pub(crate) const CHECK_RESULT_TTL: Duration = Duration::from_secs(60);
 /// Servers per router that a check or a round of probes connects to.
@@ -443,6 +457,6 @@ mod tests {
     #[test]
     fn unresolved_hostname_is_reported_without_traffic() {
         let endpoint = Endpoint::new("app.invalid", 80, false, HealthState::default());
-        assert_eq!(verdict_after(0, &endpoint).code, "upstream-unresolved");
+        assert_eq!(verdict_after(0, &endpoint).code, Code::UpstreamUnresolved);
     }
 }

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize, Serializer};
 use util::unix_seconds;
 
+use crate::code::Code;
 use crate::timestamp::parse_optional_time;
 
 /// A status, its cause, and what the operator can do about it.
@@ -14,7 +15,7 @@ use crate::timestamp::parse_optional_time;
 pub struct Verdict {
     pub state: State,
     /// Stable, and prefixed with the aspect, such as `upstream-unreachable`.
-    pub code: Cow<'static, str>,
+    pub code: Code,
     pub cause: Cow<'static, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<Cow<'static, str>>,
@@ -83,12 +84,11 @@ pub struct OrderRef {
 }
 
 impl Verdict {
-    pub fn new(state: State, code: &'static str, cause: impl Into<Cow<'static, str>>) -> Self {
-        let (code, cause) = (code.into(), cause.into());
+    pub fn new(state: State, code: Code, cause: impl Into<Cow<'static, str>>) -> Self {
         Self {
             state,
             code,
-            cause,
+            cause: cause.into(),
             fix: None,
             detail: None,
             time: None,

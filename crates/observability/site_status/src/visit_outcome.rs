@@ -7,6 +7,7 @@ use routing::qualify;
 use telemetry::ReasonCode;
 use telemetry::visits::{VisitResult, VisitSubject};
 
+use crate::code::Code;
 use crate::verdict::{ObjectKind, State, Verdict};
 
 /// Returns `None` for a response that the operator has configured.
@@ -66,19 +67,21 @@ pub(crate) fn failure_verdict(
 ) -> Verdict {
     let (code, example) = match last {
         Some(VisitResult::Middleware(name, status)) => {
-            ("requests-failing", format!("`{name}` returns status {status}"))
+            (Code::RequestsFailing, format!("`{name}` returns status {status}"))
         }
         Some(VisitResult::DependencyFailed(name)) => {
-            ("requests-failing", format!("the service of `{name}` is unavailable"))
+            (Code::RequestsFailing, format!("the service of `{name}` is unavailable"))
         }
         Some(VisitResult::Local(status @ 400..)) => {
-            ("requests-failing", format!("status {status}"))
+            (Code::RequestsFailing, format!("status {status}"))
         }
         Some(VisitResult::Upstream(status @ 400..)) => {
-            ("upstream-failing", format!("the upstream returns status {status}"))
+            (Code::UpstreamFailing, format!("the upstream returns status {status}"))
         }
-        Some(VisitResult::ProxyError(reason)) => ("upstream-failing", reason.as_str().to_owned()),
-        _ => ("upstream-failing", "they wait far longer than usual".to_owned()),
+        Some(VisitResult::ProxyError(reason)) => {
+            (Code::UpstreamFailing, reason.as_str().to_owned())
+        }
+        _ => (Code::UpstreamFailing, "they wait far longer than usual".to_owned()),
     };
     Verdict::new(state, code, format!("{percent}% of the latest requests fail: {example}."))
         .with_fix("See Requests, and the application's log.")
@@ -88,7 +91,7 @@ pub(crate) fn failure_verdict(
 pub(crate) fn backlog_verdict() -> Verdict {
     Verdict::new(
         State::Warning,
-        "upstream-failing",
+        Code::UpstreamFailing,
         "More and more requests wait, and none gets a response.",
     )
     .with_fix("Check whether the application hangs.")

@@ -6,7 +6,7 @@ use alerting::{AlertManager, DestinationView};
 use api_http::response::ApiResponse;
 use editor::{Principal, Role};
 use http::StatusCode;
-use site_status::{State, Verdict};
+use site_status::{Code, State, Verdict};
 
 use super::responses::not_found_response;
 use super::{ApiService, StateHandlers};
@@ -55,7 +55,7 @@ impl StateHandlers {
     pub(super) fn delivery_problems(&self) -> Vec<Verdict> {
         let verdict = |DestinationView { name, error, .. }: DestinationView| {
             let cause = format!("Alerts do not reach `{name}`: {}.", error?);
-            let verdict = Verdict::new(State::Warning, "notification-failing", cause);
+            let verdict = Verdict::new(State::Warning, Code::NotificationFailing, cause);
             Some(verdict.with_fix("Correct the destination, and send a test. Retries continue."))
         };
         self.alerts.iter().flat_map(|it| it.destination_views()).filter_map(verdict).collect()

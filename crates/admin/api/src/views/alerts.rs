@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use site_status::{ObjectKind, State, StatusEvaluator, Verdict, reachable_balancers};
+use site_status::{Aspect, Code, ObjectKind, State, StatusEvaluator, Verdict, reachable_balancers};
 use waf_findings::{WafStatus, unix_millis};
 
 use crate::cluster_alerts;
@@ -126,7 +126,7 @@ type Problem<'a> = (Arc<Verdict>, Option<&'a str>);
 
 fn collect_problems<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     let (mut all, runtime) = (Vec::new(), &status.state.runtime);
-    let is_alert = |it: &Arc<Verdict>| it.is_problem() && !it.code.starts_with("configuration-");
+    let is_alert = |it: &Arc<Verdict>| it.is_problem() && it.code.aspect() != Aspect::Configuration;
     for router in &status.index.routers {
         let none = router.hostnames.is_empty().then_some(&[][..]);
         for hostname in router.hostnames.chunks(1).chain(none) {
@@ -180,7 +180,7 @@ fn drain_notices<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     let notice = |machine: &str| {
         let cause = format!("The machine `{machine}` is drained.");
         let fix = format!("When it is ready, run `ferrovia machine resume {machine}`.");
-        Arc::new(Verdict::new(State::Notice, "machine-drained", cause).with_fix(fix))
+        Arc::new(Verdict::new(State::Notice, Code::MachineDrained, cause).with_fix(fix))
     };
     let mut all = Vec::from_iter(machines.iter().map(|machine| (notice(machine), None)));
     for site in status.index.sites.iter().filter(|_| !machines.is_empty()) {
@@ -204,7 +204,7 @@ fn waf_block_alerts<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
         let (rule, description) = (latest.key.rule, latest.description());
         let cause =
             format!("The WAF blocks requests, most recently by rule {rule} ({description}).");
-        let verdict = Verdict::new(State::Notice, "waf-blocked", cause)
+        let verdict = Verdict::new(State::Notice, Code::WafBlocked, cause)
             .with_fix("If this is a false positive, open the middleware and allow it.")
             .with_time(SystemTime::UNIX_EPOCH + Duration::from_millis(latest.last));
         let verdict = Arc::new(verdict.with_object(ObjectKind::Middlewares, name));

@@ -9,8 +9,8 @@ use provider_api::InstanceFailure;
 use telemetry::visits::hash_host;
 
 use super::StatusEvaluator;
-use crate::check_verdict::{MAINTENANCE, UNREACHABLE};
-use crate::failed_instances::{GONE, has_warning, instance_verdict, with_instances};
+use crate::code::Code;
+use crate::failed_instances::{has_warning, instance_verdict, with_instances};
 use crate::indexed_router::IndexedRouter;
 use crate::lock;
 use crate::site_index::Site;
@@ -43,15 +43,15 @@ impl StatusEvaluator<'_> {
         {
             excuse(&mut upstream);
         }
-        if upstream.code == GONE {
+        if upstream.code == Code::UpstreamGone {
             return vec![upstream];
         }
         // The servers' own status is newer, but only the check knows whether the others work.
         let check = site.and_then(|site| self.last_check(router, site)).filter(
             |LastCheck { verdict, .. }| {
-                verdict.code != UNREACHABLE
+                verdict.code != Code::UpstreamUnreachable
                     || loss.is_some()
-                    || upstream.code == UNREACHABLE && verdict.state > upstream.state
+                    || upstream.code == Code::UpstreamUnreachable && verdict.state > upstream.state
             },
         );
         let mut signals =
@@ -68,9 +68,10 @@ impl StatusEvaluator<'_> {
         }
 
         let has_passed = check.as_ref().is_some_and(|verdict| verdict.state == State::Ok);
-        let is_in_maintenance =
-            check.as_ref().map_or(details.is_in_maintenance, |verdict| verdict.code == MAINTENANCE)
-                || router.is_in_maintenance(&self.state.runtime);
+        let is_in_maintenance = check
+            .as_ref()
+            .map_or(details.is_in_maintenance, |verdict| verdict.code == Code::RequestsMaintenance)
+            || router.is_in_maintenance(&self.state.runtime);
         let mut all = Vec::from_iter(is_in_maintenance.then(|| Arc::new(Verdict::maintenance())));
         all.extend(missing_list);
         all.extend((upstream.state != State::Unchecked || !has_passed).then_some(upstream));
@@ -90,7 +91,7 @@ impl StatusEvaluator<'_> {
             && self.has_middleware(router, Middleware::needs_auth_service);
         if needs_auth && !has_passed && !self.is_serving(router) {
             let cause = "No recent check or request shows that the authentication service works.";
-            all.push(Arc::new(Verdict::new(State::Unchecked, "auth-unchecked", cause)));
+            all.push(Arc::new(Verdict::new(State::Unchecked, Code::AuthUnchecked, cause)));
         }
 
         let denies_all = |settings: &Middleware| {
@@ -228,10 +229,10 @@ impl StatusEvaluator<'_> {
             router.is_https_redirect || other.settings.service == router.settings.service
         });
         // Neither an old session nor a health check shows that a login or a redirect works.
-        let is_upstream = has_failed && verdict.code == "upstream-failing";
+        let is_upstream = has_failed && verdict.code == Code::UpstreamFailing;
         Signals {
             check: *history,
-            is_unreachable: has_failed && verdict.code == UNREACHABLE,
+            is_unreachable: has_failed && verdict.code == Code::UpstreamUnreachable,
             has_served: is_upstream
                 && equivalent
                     .clone()
@@ -264,7 +265,7 @@ impl StatusEvaluator<'_> {
                     > Some(self.probes.visitors.to_wall_time(last_failure_ms)) =>
             {
                 let cause = "Requests failed before the last configuration change.";
-                return Some(Verdict::new(State::Unchecked, "requests-unchecked", cause));
+                return Some(Verdict::new(State::Unchecked, Code::RequestsUnchecked, cause));
             }
             VisitorSignal::Doubtful { percent, .. } => (State::Warning, percent),
             VisitorSignal::Silent | VisitorSignal::Working => return None,
@@ -304,7 +305,9 @@ impl LastCheck {
         let is_unsupported =
             self.history.is_some_and(|history| history.latest == CheckGrade::Unsupported);
         let (state, note) = match signal {
-            _ if self.verdict.state != State::Error || self.verdict.code == UNREACHABLE => {
+            _ if self.verdict.state != State::Error
+                || self.verdict.code == Code::UpstreamUnreachable =>
+            {
                 return self.verdict;
             }
             CheckSignal::Absent | CheckSignal::Passing | CheckSignal::Failing => {
@@ -334,7 +337,8 @@ impl LastCheck {
 
 fn missing_list_verdict(list: &str) -> Verdict {
     let cause = format!("Every request is denied, because the address list `{list}` is missing.");
-    Verdict::new(State::Error, "requests-failing", cause).with_fix("See Diagnostics for its error.")
+    Verdict::new(State::Error, Code::RequestsFailing, cause)
+        .with_fix("See Diagnostics for its error.")
 }
 
 /// Keeps the cause of a problem that affects no visitor.

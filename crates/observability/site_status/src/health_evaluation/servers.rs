@@ -11,8 +11,8 @@ use provider_api::InstanceFailure;
 use routing::{FailureStage, RequestTrend, provider_of};
 
 use super::{HealthEvaluation, RouteEvidence, has_code, to_problem};
-use crate::check_verdict::MAINTENANCE;
-use crate::failed_instances::{GONE, Instances, instance_verdict, is_confirmed};
+use crate::code::{Aspect, Code};
+use crate::failed_instances::{Instances, instance_verdict, is_confirmed};
 use crate::indexed_router::IndexedRouter;
 use crate::lock;
 use crate::site_check::ServerResult;
@@ -64,8 +64,8 @@ impl HealthEvaluation<'_> {
             let health = self.judge_server(group, server, &key, &evidence);
             found.push((key, health));
         }
-        let is_hidden =
-            has_code(verdicts, MAINTENANCE) || verdicts.iter().any(|it| it.state == State::Error);
+        let is_hidden = has_code(verdicts, Code::RequestsMaintenance)
+            || verdicts.iter().any(|it| it.state == State::Error);
         // Beside a failing route, other routes of the same servers may work.
         if matches!(group.evidence.decision.visitors, VisitorSignal::Failing { .. }) {
             let failing = servers.iter().map(|server| server.subject.endpoint);
@@ -106,8 +106,11 @@ impl HealthEvaluation<'_> {
                 found.push((key, down(&instance_verdict(State::Warning, instance))));
             }
         }
-        if let Some(gone) =
-            group.evidence.verdicts.iter().find(|it| it.code == GONE && it.is_problem())
+        if let Some(gone) = group
+            .evidence
+            .verdicts
+            .iter()
+            .find(|it| it.code == Code::UpstreamGone && it.is_problem())
         {
             let key = group.key.with_part(Extent::Server, ALL_SERVERS);
             self.memory.sibling_counts.insert((key.clone(), router.to_owned()), sibling_count);
@@ -130,12 +133,12 @@ impl HealthEvaluation<'_> {
         let verdict = server.subject.verdict(Instant::now());
         // Without a warning, the router does not need its servers, as when Sablier has stopped them.
         let is_unreachable = verdict.state == State::Error
-            && verdict.code != "upstream-ejected"
+            && verdict.code != Code::UpstreamEjected
             && group
                 .evidence
                 .verdicts
                 .iter()
-                .any(|it| it.is_problem() && it.code.starts_with("upstream-"));
+                .any(|it| it.is_problem() && it.code.aspect() == Aspect::Upstream);
         let check = evidence.failed_checks.iter().find(|result| result.id == endpoint.id);
         let probe_failure = match check.filter(|result| !result.history.awaits_retry()) {
             _ if is_unreachable => Some(verdict.clone()),
@@ -169,7 +172,8 @@ impl HealthEvaluation<'_> {
         if is_failing {
             self.memory.failing_servers.insert(endpoint.id);
         }
-        let is_rejected = verdict.code == "upstream-down" && endpoint.outcomes.is_check_rejected();
+        let is_rejected =
+            verdict.code == Code::UpstreamDown && endpoint.outcomes.is_check_rejected();
         if is_rejected && server.allows_standby {
             return SiteHealth::Up;
         }
@@ -181,7 +185,7 @@ impl HealthEvaluation<'_> {
                 let reason = last_failure.as_ref().map_or("no usable response", |it| &it.reason);
                 let cause =
                     format!("`{}` fails requests that other servers handle: {reason}.", key.part);
-                Verdict::new(State::Warning, "upstream-failing", cause)
+                Verdict::new(State::Warning, Code::UpstreamFailing, cause)
                     .with_fix("Check the application's log, or drain the server.")
             }));
         }
