@@ -12,7 +12,7 @@ use telemetry::ReasonCode;
 use util::url::{UrlParts, split_host_port};
 
 use crate::code::Code;
-use crate::site_routes::{Expectation, VisitTarget};
+use crate::site_routes::{CheckTarget, Expectation};
 use crate::verdict::{ObjectKind, State, Verdict};
 
 pub(crate) const SERVER_NAME_ADVICE: &str =
@@ -20,7 +20,7 @@ pub(crate) const SERVER_NAME_ADVICE: &str =
 
 pub(crate) fn judge(
     state: &ControlPlaneState,
-    target: &VisitTarget,
+    target: &CheckTarget,
     report: &SiteCheckReport,
 ) -> Verdict {
     let mut judged =
@@ -73,7 +73,7 @@ pub(crate) fn judge(
 
 pub(crate) fn judge_outcome(
     state: &ControlPlaneState,
-    target: &VisitTarget,
+    target: &CheckTarget,
     outcome: &CheckOutcome,
 ) -> Verdict {
     let status = outcome.result.as_ref().map_or_else(ProxyError::status, |it| it.status).as_u16();
@@ -159,7 +159,7 @@ pub(crate) fn judge_outcome(
 /// Returns the servers that respond worse than a sibling, by ID. A standby may serve an error page.
 pub(crate) fn failed_servers(
     state: &ControlPlaneState,
-    target: &VisitTarget,
+    target: &CheckTarget,
     report: &SiteCheckReport,
 ) -> Vec<(u64, Verdict)> {
     if report.outcomes.len() < 2 {
@@ -199,7 +199,7 @@ pub(crate) fn failed_servers(
 }
 
 /// Compares a response with the operator's settings, if there are any.
-fn judge_expected(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdict> {
+fn judge_expected(target: &CheckTarget, outcome: &CheckOutcome) -> Option<Verdict> {
     let status = outcome.result.as_ref().ok()?.status.as_u16();
     let service = match &outcome.handler {
         CheckHandler::Server { service, .. } => service,
@@ -221,7 +221,7 @@ fn judge_expected(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdic
 }
 
 /// Finds a redirect to an address that only the proxy can reach.
-fn judge_redirect(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdict> {
+fn judge_redirect(target: &CheckTarget, outcome: &CheckOutcome) -> Option<Verdict> {
     let CheckHandler::Server { service, server, .. } = &outcome.handler else { return None };
     let location = UrlParts::split(outcome.result.as_ref().ok()?.location.as_deref()?);
     let host = location.scheme.map(|_| split_host_port(location.host_port()).0)?;
@@ -240,7 +240,7 @@ fn judge_redirect(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdic
 
 /// Grades the last report of a check. Returns `None` if a policy has decided the response.
 pub(crate) fn grade(
-    target: &VisitTarget,
+    target: &CheckTarget,
     report: &SiteCheckReport,
     verdict: &Verdict,
 ) -> Option<CheckGrade> {
@@ -285,7 +285,7 @@ pub(crate) fn is_challenge(report: &SiteCheckReport) -> bool {
 fn judge_local(
     kind: &str,
     name: &Arc<str>,
-    target: &VisitTarget,
+    target: &CheckTarget,
     status: u16,
     what: &str,
 ) -> Verdict {
@@ -313,7 +313,7 @@ pub(crate) fn is_unreachable(error: &ProxyError) -> bool {
     error.is_unreachable() || error.reason == ReasonCode::TlsVerifyFailed
 }
 
-fn passed(target: &VisitTarget, status: u16) -> Verdict {
+fn passed(target: &CheckTarget, status: u16) -> Verdict {
     let cause = format!("`{}` responds with status {status}.", target.url());
     Verdict::new(State::Ok, Code::UpstreamVerified, cause)
 }

@@ -195,7 +195,7 @@ impl<'a> HealthEvaluation<'a> {
                 && status
                     .index
                     .routes(site, status.state)
-                    .visits
+                    .checks
                     .iter()
                     .any(|it| it.router.name == router.name)
         };

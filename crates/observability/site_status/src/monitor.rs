@@ -26,7 +26,7 @@ use crate::service_tree::reachable_balancers;
 use crate::site_check::{CheckTrigger, bounded};
 use crate::site_health::SiteHealth;
 use crate::site_index::{Site, SiteIndex, is_monitored};
-use crate::site_routes::VISITS_MAX;
+use crate::site_routes::CHECKED_ROUTERS_MAX;
 use crate::tcp_services;
 use crate::upstream::{CHECKED_SERVERS_MAX, connect_probes};
 
@@ -333,7 +333,7 @@ fn connection_count(site: &Site) -> usize {
             reachable_balancers(service).into_iter().filter_map(|it| it.load_balancer());
         balancers.map(|it| it.servers.len()).sum::<usize>().clamp(1, CHECKED_SERVERS_MAX)
     });
-    counts.take(VISITS_MAX).sum()
+    counts.take(CHECKED_ROUTERS_MAX).sum()
 }
 
 /// Returns probes for the servers of an alert's subject.
@@ -350,7 +350,7 @@ fn subject_probes(
     routers
         .into_iter()
         .flatten()
-        .take(VISITS_MAX)
+        .take(CHECKED_ROUTERS_MAX)
         .flat_map(|router| connect_probes(router))
         .collect()
 }

@@ -19,7 +19,7 @@ use crate::check_verdict::{
     failed_servers, grade, is_challenge, is_unreachable, judge, judge_outcome,
 };
 use crate::code::Code;
-use crate::site_routes::{Expectation, SiteRoutes, Visit, VisitTarget, entry_point_port};
+use crate::site_routes::{CheckTarget, Expectation, PlannedCheck, SiteRoutes, entry_point_port};
 use crate::upstream::connect_probes;
 use crate::verdict::{State, Verdict};
 
@@ -59,14 +59,18 @@ impl CheckResult {
 
     /// Returns `true` if the configuration that was checked is still active.
     pub(crate) fn is_current(&self, routes: &SiteRoutes) -> bool {
-        self.routers.len() == routes.visits.len()
-            && self.routers.iter().zip(&routes.visits).all(|(result, visit)| result.is_for(visit))
+        self.routers.len() == routes.checks.len()
+            && self
+                .routers
+                .iter()
+                .zip(&routes.checks)
+                .all(|(result, planned)| result.is_for(planned))
     }
 }
 
 impl RouterResult {
-    pub(crate) fn is_for(&self, visit: &Visit) -> bool {
-        self.route == visit.route && self.identity == visit.identity()
+    pub(crate) fn is_for(&self, planned: &PlannedCheck) -> bool {
+        self.route == planned.route && self.identity == planned.identity()
     }
 }
 
@@ -84,7 +88,7 @@ pub(crate) struct SiteChecker<'a> {
     routes: &'a SiteRoutes,
     trigger: CheckTrigger,
     /// Routers often redirect to each other. Each request is sent once.
-    reports: Mutex<HashMap<VisitTarget, Arc<SharedReport>>>,
+    reports: Mutex<HashMap<CheckTarget, Arc<SharedReport>>>,
 }
 
 type SharedReport = OnceCell<Option<Arc<SiteCheckReport>>>;
@@ -106,7 +110,7 @@ impl<'a> SiteChecker<'a> {
         now_ms: u64,
     ) -> Option<Vec<RouterResult>> {
         let checks = Vec::from_iter(
-            self.routes.visits.iter().map(|visit| self.check_router(visit, previous, now_ms)),
+            self.routes.checks.iter().map(|planned| self.check_router(planned, previous, now_ms)),
         );
         let probes =
             Vec::from_iter(self.routes.unvisited.iter().flat_map(|router| connect_probes(router)));
@@ -117,20 +121,20 @@ impl<'a> SiteChecker<'a> {
 
     async fn check_router(
         &self,
-        visit: &Visit,
+        planned: &PlannedCheck,
         previous: Option<&CheckResult>,
         now_ms: u64,
     ) -> Option<RouterResult> {
         let mut report = Arc::default();
-        let mut verdict = self.follow(visit, &mut report).await?;
-        let identity = visit.identity();
+        let mut verdict = self.follow(planned, &mut report).await?;
+        let identity = planned.identity();
         let previous = previous
             .and_then(|check| check.routers.iter().find(|result| result.identity == identity));
         let mut history = previous.map(|result| result.history).unwrap_or_default();
-        if visit.target.expectation != Expectation::Learned {
+        if planned.target.expectation != Expectation::Learned {
             history.best = CheckGrade::Success;
         }
-        let grade = grade(&visit.target, &report, &verdict);
+        let grade = grade(&planned.target, &report, &verdict);
         if grade == Some(CheckGrade::ClientError) && is_challenge(&report) {
             history.best = CheckGrade::ClientError;
         }
@@ -146,7 +150,7 @@ impl<'a> SiteChecker<'a> {
             verdict = Verdict::new(State::Error, Code::UpstreamFailing, cause).with_fix("Check the application. If this is intended, set the status that the site's check expects.");
         }
         if verdict.code == Code::RequestsDenied {
-            join_all(connect_probes(&visit.router).into_iter().map(ConnectProbe::check)).await;
+            join_all(connect_probes(&planned.router).into_iter().map(ConnectProbe::check)).await;
         }
         if verdict.state == State::Ok && self.routes.access.has_login() {
             verdict.cause = format!("{} The check bypasses the login.", verdict.cause).into();
@@ -159,11 +163,11 @@ impl<'a> SiteChecker<'a> {
             history.record(CheckGrade::Broken, now_ms);
             ServerResult { id, verdict, history }
         };
-        let failed_servers = failed_servers(self.state, &visit.target, &report)
+        let failed_servers = failed_servers(self.state, &planned.target, &report)
             .into_iter()
             .map(server_result)
             .collect();
-        let (router, route) = (visit.router.name.clone(), visit.route);
+        let (router, route) = (planned.router.name.clone(), planned.route);
         Some(RouterResult {
             router,
             verdict: Arc::new(verdict),
@@ -175,9 +179,13 @@ impl<'a> SiteChecker<'a> {
         })
     }
 
-    async fn follow(&self, visit: &Visit, report: &mut Arc<SiteCheckReport>) -> Option<Verdict> {
-        let (mut target, mut seen) = (visit.target.clone(), Vec::new());
-        if !self.may_send(visit, &target) {
+    async fn follow(
+        &self,
+        planned: &PlannedCheck,
+        report: &mut Arc<SiteCheckReport>,
+    ) -> Option<Verdict> {
+        let (mut target, mut seen) = (planned.target.clone(), Vec::new());
+        if !self.may_send(planned, &target) {
             let cause = "The request might reach another router with access control.";
             return Some(Verdict::new(State::Unchecked, Code::RouteShadowed, cause));
         }
@@ -217,12 +225,14 @@ impl<'a> SiteChecker<'a> {
                 let fix = "Check the site's redirects, and that the application honors `X-Forwarded-Proto`.";
                 return Some(Verdict::new(State::Error, Code::RouteLoop, cause).with_fix(fix));
             }
-            if seen.contains(&next) || !self.may_send(visit, &next) {
+            if seen.contains(&next) || !self.may_send(planned, &next) {
                 return Some(verdict);
             }
             if seen.len() > REDIRECTS_MAX {
-                let cause =
-                    format!("`{}` redirects more than {REDIRECTS_MAX} times.", visit.target.url());
+                let cause = format!(
+                    "`{}` redirects more than {REDIRECTS_MAX} times.",
+                    planned.target.url()
+                );
                 return Some(Verdict::new(State::Warning, Code::RouteLoop, cause));
             }
             target = next;
@@ -231,8 +241,8 @@ impl<'a> SiteChecker<'a> {
 
     /// A check bypasses access control, so neither a redirect nor another router's rule may choose
     /// the request that a protected router gets.
-    fn may_send(&self, visit: &Visit, target: &VisitTarget) -> bool {
-        let VisitTarget { entry_point, is_tls, request: example, .. } = target;
+    fn may_send(&self, planned: &PlannedCheck, target: &CheckTarget) -> bool {
+        let CheckTarget { entry_point, is_tls, request: example, .. } = target;
         let routes = self.state.snapshot().and_then(|it| it.entry_points.get(entry_point));
         let Some((routes, request)) = routes.zip(example.to_request()) else { return false };
         // Admission would normalize such a path, and another router might then win.
@@ -245,7 +255,7 @@ impl<'a> SiteChecker<'a> {
             return !is_ambiguous;
         };
         let mut owners =
-            self.routes.visits.iter().filter(|owner| {
+            self.routes.checks.iter().filter(|owner| {
                 owner.target == *target && target.expectation == Expectation::Learned
             });
         let mut lineage = std::iter::successors(Some(winner), |&route| match &route.target {
@@ -255,11 +265,11 @@ impl<'a> SiteChecker<'a> {
         let is_mutual = *is_tls && routes.tls.mutual_tls_options(&example.host).is_some();
         !is_ambiguous
             && (owners.any(|it| *it.router.root_router == *winner.name)
-                || lineage.any(|it| *it.name == *visit.router.name)
+                || lineage.any(|it| *it.name == *planned.router.name)
                 || !is_mutual && SiteAccess::is_unrestricted(self.state, winner))
     }
 
-    fn redirect_target(&self, from: &VisitTarget, url: &UrlParts<'_>) -> Option<VisitTarget> {
+    fn redirect_target(&self, from: &CheckTarget, url: &UrlParts<'_>) -> Option<CheckTarget> {
         let mut next = from.clone();
         let (path, query) = url.path_and_query().split_once('?').unwrap_or((url.path(), ""));
         next.request.path = if path.is_empty() { "/" } else { path }.to_owned();
@@ -272,7 +282,7 @@ impl<'a> SiteChecker<'a> {
             names.find(|name| entry_point_port(self.state, name) == Some(port))
         };
         // A container or NAT may publish an entry point on another port.
-        let mut own = self.routes.visits.iter().map(|it| &it.target);
+        let mut own = self.routes.checks.iter().map(|it| &it.target);
         let own = own.find(|it| it.is_tls == next.is_tls).map(|it| &it.entry_point);
         next.entry_point = Arc::clone(
             own.or_else(|| has_port(port.unwrap_or(if next.is_tls { 443 } else { 80 })))?,
@@ -280,7 +290,7 @@ impl<'a> SiteChecker<'a> {
         Some(next)
     }
 
-    async fn send(&self, target: &VisitTarget) -> Option<Arc<SiteCheckReport>> {
+    async fn send(&self, target: &CheckTarget) -> Option<Arc<SiteCheckReport>> {
         let shared = {
             let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(reports.entry(target.clone()).or_default())
@@ -288,8 +298,8 @@ impl<'a> SiteChecker<'a> {
         shared.get_or_init(|| self.send_uncached(target)).await.clone()
     }
 
-    async fn send_uncached(&self, target: &VisitTarget) -> Option<Arc<SiteCheckReport>> {
-        let (state, VisitTarget { entry_point, is_tls, request, .. }) =
+    async fn send_uncached(&self, target: &CheckTarget) -> Option<Arc<SiteCheckReport>> {
+        let (state, CheckTarget { entry_point, is_tls, request, .. }) =
             (Arc::clone(self.state), target.clone());
         let check = SiteCheck {
             snapshot: Arc::clone(state.snapshot()?),
@@ -308,7 +318,7 @@ impl<'a> SiteChecker<'a> {
     }
 
     /// Updates the displayed status of servers. A bad response may concern only this site.
-    fn update_servers(&self, target: &VisitTarget, report: &SiteCheckReport) {
+    fn update_servers(&self, target: &CheckTarget, report: &SiteCheckReport) {
         for outcome in &report.outcomes {
             let CheckHandler::Server { server, has_health_check, .. } = &outcome.handler else {
                 continue;

@@ -22,7 +22,7 @@ use crate::verdict::{ObjectKind, State, Verdict};
 #[derive(Default)]
 pub(crate) struct SiteRoutes {
     /// The requests of a check, main router first.
-    pub(crate) visits: Vec<Visit>,
+    pub(crate) checks: Vec<PlannedCheck>,
     /// The router that serves the home page, if any.
     pub(crate) home: Option<Arc<IndexedRouter>>,
     /// The routers that get only a connection, because the operator has chosen the request.
@@ -33,16 +33,16 @@ pub(crate) struct SiteRoutes {
 }
 
 /// A request that is meant for one of a site's routers.
-pub(crate) struct Visit {
+pub(crate) struct PlannedCheck {
     pub(crate) router: Arc<IndexedRouter>,
-    pub(crate) target: VisitTarget,
+    pub(crate) target: CheckTarget,
     /// The fingerprint of the router that wins.
     pub(crate) route: u64,
 }
 
 /// A request and where it enters.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct VisitTarget {
+pub(crate) struct CheckTarget {
     pub(crate) entry_point: Arc<str>,
     pub(crate) is_tls: bool,
     pub(crate) request: ExampleRequest,
@@ -92,8 +92,9 @@ impl SiteRoutes {
             routes.add_router(state, router, &listeners, &own);
         }
         let mut winners =
-            routes.visits.iter().filter(|it| !routes.losses.contains_key(&it.router.name));
-        routes.home = winners.find(|visit| visit.is_home()).map(|visit| Arc::clone(&visit.router));
+            routes.checks.iter().filter(|it| !routes.losses.contains_key(&it.router.name));
+        routes.home =
+            winners.find(|planned| planned.is_home()).map(|planned| Arc::clone(&planned.router));
         for listener in listeners.iter().filter(|it| it.tcp_takeover().is_none()) {
             routes.add_competitors(state, routers, *listener, &own, cache);
         }
@@ -110,30 +111,30 @@ impl SiteRoutes {
 
     /// Replaces the requests with the operator's.
     pub(crate) fn apply(&mut self, check: &CheckSettings) {
-        let mut visits = std::mem::take(&mut self.visits);
-        if check.use_health_check || visits.is_empty() {
+        let mut checks = std::mem::take(&mut self.checks);
+        if check.use_health_check || checks.is_empty() {
             return;
         }
         let target =
             check.path.as_deref().map(|target| target.split_once('?').unwrap_or((target, "")));
-        let prefix_length = |visit: &Visit| {
-            let prefix = &visit.target.request.path;
+        let prefix_length = |planned: &PlannedCheck| {
+            let prefix = &planned.target.request.path;
             target.filter(|(path, _)| path.starts_with(prefix)).map(|_| prefix.len())
         };
         let closest =
-            (0..visits.len()).rev().max_by_key(|position| prefix_length(&visits[*position]));
-        let mut visit = visits.remove(closest.unwrap_or(0));
+            (0..checks.len()).rev().max_by_key(|position| prefix_length(&checks[*position]));
+        let mut planned = checks.remove(closest.unwrap_or(0));
         if let Some((path, query)) = target {
-            visit.target.request.path = path.to_owned();
-            visit.target.request.query = query.to_owned();
+            planned.target.request.path = path.to_owned();
+            planned.target.request.query = query.to_owned();
         }
-        visit.target.expectation = check.status.map_or(Expectation::Success, Expectation::Status);
-        self.unvisited = visits
+        planned.target.expectation = check.status.map_or(Expectation::Success, Expectation::Status);
+        self.unvisited = checks
             .into_iter()
             .map(|other| other.router)
             .filter(|router| !router.is_https_redirect)
             .collect();
-        self.visits.push(visit);
+        self.checks.push(planned);
     }
 
     fn add_router(
@@ -143,7 +144,7 @@ impl SiteRoutes {
         listeners: &[Listener<'_>],
         own: &HashSet<&str>,
     ) {
-        let (mut losses, mut visit, mut has_won) = (Vec::new(), None, false);
+        let (mut losses, mut planned, mut has_won) = (Vec::new(), None, false);
         let child =
             state.runtime.routers.get(&router.name).filter(|_| router.name != router.root_router);
         // The addresses of staging select a side, and restrict no access.
@@ -192,14 +193,14 @@ impl SiteRoutes {
                     !is_intended && !is_redirect,
                 ));
             }
-            if request.method == "GET" && (visit.is_none() || is_winner && !has_won) {
-                let target = VisitTarget {
+            if request.method == "GET" && (planned.is_none() || is_winner && !has_won) {
+                let target = CheckTarget {
                     entry_point: Arc::clone(listener.name),
                     is_tls: listener.is_tls,
                     expectation: Expectation::Learned,
                     request,
                 };
-                visit = Some(Visit {
+                planned = Some(PlannedCheck {
                     router: Arc::clone(router),
                     target,
                     route: fingerprint(winner, &router.name),
@@ -207,15 +208,15 @@ impl SiteRoutes {
             }
             has_won |= is_winner;
         }
-        let has_visit = visit.is_some();
+        let has_check = planned.is_some();
         losses.retain(|(it, is_decisive)| {
-            *is_decisive || !has_won && (it.code == Code::RouteShadowed || !has_visit)
+            *is_decisive || !has_won && (it.code == Code::RouteShadowed || !has_check)
         });
         if let Some(loss) = Verdict::worst(losses.into_iter().map(|(it, _)| Arc::new(it))) {
             self.losses.insert(router.name.clone(), loss);
         }
-        if self.visits.len() < VISITS_MAX && router.descendants.is_empty() {
-            self.visits.extend(visit);
+        if self.checks.len() < CHECKED_ROUTERS_MAX && router.descendants.is_empty() {
+            self.checks.extend(planned);
         }
     }
 
@@ -235,8 +236,8 @@ impl SiteRoutes {
             }
             let values = cache.values(name, &other.rule);
             let mut paths = values.paths();
-            paths.truncate(PATHS_MAX - VISITS_MAX);
-            paths.extend(self.visits.iter().map(|it| it.target.request.path.clone().into_bytes()));
+            paths.truncate(PATHS_MAX - CHECKED_ROUTERS_MAX);
+            paths.extend(self.checks.iter().map(|it| it.target.request.path.clone().into_bytes()));
             let affects = |request: &ExampleRequest, router: &IndexedRouter| {
                 router.service.as_ref().is_some_and(|it| it.name == other.route.service_name)
                     || listener
@@ -261,7 +262,7 @@ impl SiteRoutes {
     }
 }
 
-impl Visit {
+impl PlannedCheck {
     /// Returns `true` if any client's request for `/` may take this route.
     fn is_home(&self) -> bool {
         let request = &self.target.request;
@@ -276,7 +277,7 @@ impl Visit {
     }
 }
 
-impl VisitTarget {
+impl CheckTarget {
     pub(crate) fn url(&self) -> String {
         let scheme = if self.is_tls { "https" } else { "http" };
         format!("{scheme}://{}{}", self.request.authority(), self.request.path)
@@ -444,7 +445,7 @@ fn takeover_verdict(router: &IndexedRouter, entry_point: &str, tcp: Option<&str>
 /// A documentation address (RFC 5737), which no application trusts and no visitor has.
 const CLIENT_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// Routers per site that a check sends a request to.
-pub(crate) const VISITS_MAX: usize = 16;
+pub(crate) const CHECKED_ROUTERS_MAX: usize = 16;
 const COMPETITORS_MAX: usize = 64;
 const PATHS_MAX: usize = 32;
 const EXAMPLES_PER_PATH_MAX: usize = 16;

@@ -279,7 +279,7 @@ impl StatusEvaluator<'_> {
         let check = self.probes.last_check(&site.hostname)?;
         let result = check.routers.iter().find(|result| result.router == router.name)?;
         let is_current =
-            || self.index.routes(site, self.state).visits.iter().any(|visit| result.is_for(visit));
+            || self.index.routes(site, self.state).checks.iter().any(|it| result.is_for(it));
         let is_fresh = site.is_monitored || check.finished_at.elapsed() < CHECK_RESULT_TTL;
         (result.history.failure_count > 0 || is_fresh && is_current()).then(|| LastCheck {
             verdict: Arc::clone(&result.verdict),
