@@ -47,6 +47,7 @@ impl<'a> CertificateVerdicts<'a> {
     pub(crate) fn new(
         state: &'a ControlPlaneState,
         orders: &'a [ManagedCertificateStatus],
+        now: SystemTime,
     ) -> Self {
         let by_name = |order: &'a ManagedCertificateStatus| {
             order.names.iter().map(move |name| (name.as_str(), order))
@@ -55,7 +56,7 @@ impl<'a> CertificateVerdicts<'a> {
         Self {
             state,
             orders_by_domain: orders,
-            now: unix_seconds(SystemTime::now()).cast_signed(),
+            now: unix_seconds(now).cast_signed(),
             defers_missing: false,
             validation_time: Cell::default(),
             cache: RefCell::default(),

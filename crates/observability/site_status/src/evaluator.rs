@@ -20,6 +20,7 @@ use crate::code::{Aspect, Code};
 use crate::counters::Rates;
 use crate::indexed_router::IndexedRouter;
 use crate::lock;
+use crate::moment::Moment;
 use crate::observations::{Observation, RemoteObservations};
 use crate::probes::StatusProbes;
 use crate::service_tree::reachable_balancers;
@@ -34,6 +35,7 @@ pub struct StatusEvaluator<'a> {
     pub state: &'a ControlPlaneState,
     pub index: &'a SiteIndex,
     pub(crate) probes: &'a StatusProbes,
+    pub(crate) now: Moment,
     pub(crate) open_alerts: Arc<OpenAlerts>,
     services: ServiceVerdicts<'a>,
     certificates: CertificateVerdicts<'a>,
@@ -56,14 +58,31 @@ impl<'a> StatusEvaluator<'a> {
         probes: &'a StatusProbes,
         traffic: &'a TrafficStats,
     ) -> Self {
-        probes.visitors.collect(state);
+        Self::at(Moment::now(), state, index, orders, probes, traffic)
+    }
+
+    pub(crate) fn at(
+        now: Moment,
+        state: &'a ControlPlaneState,
+        index: &'a SiteIndex,
+        orders: &'a [ManagedCertificateStatus],
+        probes: &'a StatusProbes,
+        traffic: &'a TrafficStats,
+    ) -> Self {
+        probes.visitors.collect(state, now.instant);
         Self {
             state,
             index,
             probes,
+            now,
             open_alerts: probes.open_alerts(),
-            services: ServiceVerdicts::new(state, &probes.changes, TrafficEvidence(traffic)),
-            certificates: CertificateVerdicts::new(state, orders),
+            services: ServiceVerdicts::new(
+                state,
+                &probes.changes,
+                TrafficEvidence(traffic),
+                now.instant,
+            ),
+            certificates: CertificateVerdicts::new(state, orders, now.wall),
             traffic,
             rates: traffic.rates(TrafficScope::Router).into_iter().collect(),
             parent_verdicts: RefCell::default(),
@@ -145,7 +164,7 @@ impl<'a> StatusEvaluator<'a> {
     pub fn drained_machines(&self, site: &Site) -> BTreeSet<String> {
         site.routers
             .iter()
-            .flat_map(|router| drained_machines(&PoolMember::of_router(router)))
+            .flat_map(|router| drained_machines(&PoolMember::of_router(router, self.now.coarse())))
             .collect()
     }
 
@@ -219,7 +238,8 @@ impl<'a> StatusEvaluator<'a> {
             return Vec::new();
         }
         let mut all = Vec::from_iter(router.config_problem.clone());
-        let lookups = hostnames.iter().filter_map(|hostname| self.probes.dns_verdict(hostname));
+        let lookups =
+            hostnames.iter().filter_map(|hostname| self.probes.dns_verdict(hostname, self.now));
         all.extend(lookups.filter(|verdict| verdict.is_problem()));
         let sites = hostnames.iter().map(|hostname| self.index.site(hostname));
         for site in sites.chain(hostnames.is_empty().then_some(None)) {
@@ -294,7 +314,7 @@ impl<'a> StatusEvaluator<'a> {
     pub fn dns_verdict(&self, site: &Site) -> Arc<Verdict> {
         let unchecked =
             || Verdict::new(State::Unchecked, Code::DnsUnchecked, "Not checked recently.");
-        self.probes.dns_verdict(&site.hostname).unwrap_or_else(|| Arc::new(unchecked()))
+        self.probes.dns_verdict(&site.hostname, self.now).unwrap_or_else(|| Arc::new(unchecked()))
     }
 
     pub fn site_rates(&self, site: &Site) -> Rates {

@@ -50,6 +50,7 @@ pub(crate) struct FailureContext<'a> {
     pub(crate) demands: Arc<Demands>,
     pub(crate) dismissals: &'a Dismissals,
     pub(crate) used_sites: &'a UsedSites,
+    pub(crate) now: SystemTime,
 }
 
 impl FailureContext<'_> {
@@ -66,7 +67,7 @@ impl FailureContext<'_> {
             let tcp = objects.tcp.services.keys().map(|name| format!("tcp:{name}@{provider}"));
             http.chain(tcp).any(|it| self.dismissals.get(&it).is_some_and(|time| *time >= since))
         };
-        since + FailedInstance::GONE_TTL <= SystemTime::now()
+        since + FailedInstance::GONE_TTL <= self.now
             || !self.dismissals.is_empty() && is_dismissed()
     }
 }
@@ -163,9 +164,14 @@ impl FailedInstances {
         index
     }
 
-    pub(crate) fn is_outdated(&self, demands: &Demands, used_sites: &UsedSites) -> bool {
+    pub(crate) fn is_outdated(
+        &self,
+        demands: &Demands,
+        used_sites: &UsedSites,
+        now: SystemTime,
+    ) -> bool {
         *self.demands != *demands
-            || self.expires_at.is_some_and(|time| time <= SystemTime::now())
+            || self.expires_at.is_some_and(|time| time <= now)
             || self.unused_sites.iter().any(|name| used_sites.may_contain(name))
     }
 

@@ -215,7 +215,7 @@ impl<'a> HealthEvaluation<'a> {
         let evidence = RouteEvidence {
             verdicts,
             decision,
-            servers: PoolMember::of_router(router),
+            servers: PoolMember::of_router(router, status.now.coarse()),
             is_verified,
         };
         SiteRoute { router, health: self.judge(&evidence), evidence }
@@ -232,7 +232,7 @@ impl<'a> HealthEvaluation<'a> {
         let evidence = RouteEvidence {
             verdicts,
             decision,
-            servers: PoolMember::of_router(router),
+            servers: PoolMember::of_router(router, self.status.now.coarse()),
             is_verified: None,
         };
         self.add(key.clone(), self.judge(&evidence));

@@ -12,7 +12,8 @@
 //!   repeats them, and `probes.rs` keeps the results
 //! - Visitors: `visitors.rs`, `visit_outcome.rs`
 //! - Outages: `evaluator/request_path.rs` and `tcp_services.rs` call the crate `availability`
-//! - Input for alerts: `health_evaluation.rs`; for single servers, `health_evaluation/servers.rs`
+//! - Input for alerts: `health_step.rs` takes the evidence and the time, and runs
+//!   `health_evaluation.rs`; for single servers, `health_evaluation/servers.rs`
 //! - Crashed containers: `failed_instances.rs`; sites that are gone: `missed_routers.rs`, and
 //!   `unused_sites.rs` for those that no one misses
 //! - The last change to a site: `change_log.rs`
@@ -28,8 +29,10 @@ mod dns;
 mod evaluator;
 mod failed_instances;
 mod health_evaluation;
+mod health_step;
 mod indexed_router;
 mod missed_routers;
+mod moment;
 mod monitor;
 mod observations;
 mod probes;

@@ -1,15 +1,12 @@
 //! Checks sites periodically at a bounded rate, and publishes which of them are down.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alerting::AlertKey;
-use balance::CoarseInstant;
 use control::{ConnectProbe, ControlPlaneState, ManagedCertificateStatus};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use routing::RequestTrend;
 use routing::site_check::SiteCheckRunner;
 use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
@@ -17,15 +14,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, sleep_until};
 
-use crate::evaluator::StatusEvaluator;
-use crate::failed_instances::is_confirmed;
-use crate::health_evaluation::{HealthEvaluation, HealthMemory};
-use crate::lock;
+use crate::health_step::{Evidence, HealthTracker};
+use crate::moment::Moment;
 use crate::probes::StatusProbes;
 use crate::service_tree::reachable_balancers;
 use crate::site_check::{CheckTrigger, bounded};
 use crate::site_health::SiteHealth;
-use crate::site_index::{Site, SiteIndex, is_monitored};
+use crate::site_index::{Site, SiteIndex, has_monitored_site, is_monitored};
 use crate::site_routes::CHECKED_ROUTERS_MAX;
 use crate::tcp_services;
 use crate::upstream::{CHECKED_SERVERS_MAX, connect_probes};
@@ -70,7 +65,7 @@ impl SiteMonitor {
             self.probes.visitors.arrived.notified().await;
             sleep(COLLECTION_INTERVAL).await;
             let state = Arc::clone(&self.state.borrow());
-            self.probes.visitors.collect(&state);
+            self.probes.visitors.collect(&state, Instant::now());
         }
     }
 
@@ -109,9 +104,10 @@ impl SiteMonitor {
             running.retain(|_, check| !check.is_finished());
             let state = Arc::clone(&self.state.borrow_and_update());
             let (probes, planned) = (Arc::clone(&self.probes), Arc::clone(&state));
-            let (index, due) = spawn_blocking(move || schedule(&probes, &planned, start))
-                .await
-                .unwrap_or_default();
+            let (index, due) =
+                spawn_blocking(move || schedule(&probes, &planned, start, Moment::now()))
+                    .await
+                    .unwrap_or_default();
             // Planning takes longer with more routers, so it happens less often.
             let round_end = Instant::now() + scaled_pause(&state) / 4;
             for (time, position) in due.iter().copied() {
@@ -133,7 +129,13 @@ impl SiteMonitor {
                     (Arc::clone(&self.probes), Arc::clone(&state), Arc::clone(&index));
                 let check = tokio::spawn(async move {
                     probes
-                        .run_check(&state, &index, &index.sites[position], CheckTrigger::Schedule)
+                        .run_check(
+                            &state,
+                            &index,
+                            &index.sites[position],
+                            CheckTrigger::Schedule,
+                            &Moment::now,
+                        )
                         .await;
                     drop(permit);
                 });
@@ -153,9 +155,7 @@ impl SiteMonitor {
     async fn publish_health(mut self) {
         let readiness = self.state.borrow().readiness.clone();
         readiness.wait_until_configured().await;
-        let mut quiet_rounds = 0_u64;
-        let mut memory = HealthMemory::default();
-        let mut connectable = HashSet::new();
+        let mut tracker = HealthTracker::default();
         loop {
             self.pause_evaluation().await;
             self.probes.drop_outdated_index(&self.state.borrow());
@@ -163,15 +163,19 @@ impl SiteMonitor {
                 self.probes.subscribed.notified().await;
                 continue;
             }
-            quiet_rounds = if self.has_news() { 0 } else { quiet_rounds + 1 };
-            if quiet_rounds > 2 && !quiet_rounds.is_multiple_of(QUIET_ROUNDS_MAX) {
+            let has_changed = self.state.has_changed().unwrap_or(false);
+            let state = Arc::clone(&self.state.borrow_and_update());
+            if !tracker.is_due(&self.probes, &state, has_changed, Moment::now()) {
                 continue;
             }
-            self.recheck_alerted_sites(&mut connectable).await;
-            let (monitor, connectable) = (self.clone(), connectable.clone());
-            memory = spawn_blocking(move || monitor.evaluate_health(&connectable, memory))
-                .await
-                .unwrap_or_default();
+            drop(state);
+            self.recheck_alerted_sites(&mut tracker).await;
+            let monitor = self.clone();
+            let step = move || {
+                monitor.evaluate_health(&mut tracker);
+                tracker
+            };
+            tracker = spawn_blocking(step).await.unwrap_or_default();
         }
     }
 
@@ -187,58 +191,9 @@ impl SiteMonitor {
         }
     }
 
-    /// Returns `true` if a site may have gone down or up. Much cheaper than an evaluation.
-    fn has_news(&mut self) -> bool {
-        let has_changed = self.state.has_changed().unwrap_or(false);
-        let state = Arc::clone(&self.state.borrow_and_update());
-        let now = CoarseInstant::from_instant(Instant::now());
-        let services = state
-            .runtime
-            .services
-            .values()
-            .filter_map(|it| it.compiled.as_ref()?.0.load_balancer());
-        let tcp = state
-            .runtime
-            .tcp_services
-            .values()
-            .flat_map(|info| info.servers())
-            .map(|server| &server.endpoint);
-        let mut endpoints = services
-            .flat_map(|balancer| &balancer.servers)
-            .map(|server| &server.endpoint)
-            .chain(tcp);
-        self.probes.visitors.collect(&state);
-        let has_failed_visitor = self.probes.visitors.take_news();
-        let health = self.probes.health.borrow().clone();
-        // Without checks, only this task would index each change. That can wait for a quiet round.
-        has_changed && has_monitored_site(&state)
-            || self.probes.has_failed_check()
-            || !self.probes.open_alerts().is_empty()
-            || state
-                .updates
-                .iter()
-                .flat_map(|it| it.failed_instances.iter().flatten())
-                .any(is_confirmed)
-            || health.is_none_or(|all| all.values().any(SiteHealth::is_down))
-            || has_failed_visitor
-            || endpoints
-                .any(|it| !it.is_available(now) || it.outcomes.trend() != RequestTrend::NotFailing)
-    }
-
     /// Finds the servers that accept connections, for open alerts without other evidence.
-    async fn recheck_alerted_sites(&self, connectable: &mut HashSet<u64>) {
-        let Some(health) = self.probes.health.borrow().clone() else { return };
-        let open = self.probes.open_alerts();
-        let has = |key: &AlertKey, wanted| health.get(key) == Some(&wanted);
-        if !open.iter().any(|key| has(key, SiteHealth::Up)) {
-            connectable.clear();
-        }
-        let unknown = open.iter().filter(|key| {
-            has(key, SiteHealth::Unknown)
-                && !health.get(&key.whole()).is_some_and(SiteHealth::is_down)
-        });
-        // The order is random, so that every subject gets its turn.
-        let subjects: HashSet<_> = unknown.map(|key| key.subject.clone()).collect();
+    async fn recheck_alerted_sites(&self, tracker: &mut HealthTracker) {
+        let subjects = tracker.subjects_to_recheck(&self.probes);
         if subjects.is_empty() {
             return;
         }
@@ -253,13 +208,13 @@ impl SiteMonitor {
             )
         };
         let mut planned = spawn_blocking(plan).await.unwrap_or_default();
-        let mut seen = connectable.clone();
+        let mut seen = tracker.connectable.clone();
         planned.retain(|probe| seen.insert(probe.endpoint_id()));
         let recheck = |probe: ConnectProbe| async move {
             let id = probe.endpoint_id();
             probe.recheck().await.then_some(id)
         };
-        connectable.extend(
+        tracker.connectable.extend(
             join_all(planned.into_iter().take(CONNECTIONS_MAX).map(recheck))
                 .await
                 .into_iter()
@@ -267,31 +222,36 @@ impl SiteMonitor {
         );
     }
 
-    fn evaluate_health(&self, connectable: &HashSet<u64>, memory: HealthMemory) -> HealthMemory {
+    fn evaluate_health(&self, tracker: &mut HealthTracker) {
         let (state, orders) = (Arc::clone(&self.state.borrow()), self.orders.borrow().clone());
-        let index = self.probes.site_index(&state);
-        let mut status =
-            StatusEvaluator::new(&state, &index, &orders, &self.probes, &self.traffic).for_report();
-        status.routes_all_sites = index.sites.len() <= ROUTED_SITES_MAX;
-        let (all, memory) = HealthEvaluation::run(&status, connectable, memory);
-        lock(&self.probes.failing_servers).clone_from(&memory.failing_servers);
+        let evidence = Evidence {
+            state: &state,
+            orders: &orders,
+            probes: &self.probes,
+            traffic: &self.traffic,
+        };
+        let all = tracker.step(&evidence, Moment::now());
         if all.values().any(SiteHealth::is_down) {
             self.probes.spawn_recheck(&state.runtime, &Handle::current());
         }
-        if self.probes.health.borrow().as_deref() != Some(&all) {
-            self.probes.health.send_replace(Some(Arc::new(all)));
-        }
-        memory
+        tracker.publish(&self.probes, all);
     }
 }
 
 /// Lists the monitored sites, and others until an operator's failed check passes.
-fn schedule(probes: &StatusProbes, state: &Arc<ControlPlaneState>, start: Instant) -> Schedule {
+pub(crate) fn schedule(
+    probes: &StatusProbes,
+    state: &Arc<ControlPlaneState>,
+    start: Instant,
+    now: Moment,
+) -> Schedule {
     if !has_monitored_site(state) && !probes.has_failed_check() && !probes.has_check_settings() {
         return Schedule::default();
     }
-    let (index, interval) =
-        (probes.site_index(state), bounded(state.static_configuration.site_checks.interval));
+    let (index, interval) = (
+        probes.site_index_at(state, now),
+        bounded(state.static_configuration.site_checks.interval),
+    );
     let next_check = |site: &Site| {
         let Some(last) = probes.last_check(&site.hostname) else {
             return site.is_monitored.then_some(start + CHECK_SPACING);
@@ -302,7 +262,7 @@ fn schedule(probes: &StatusProbes, state: &Arc<ControlPlaneState>, start: Instan
             None => interval,
             // Ahead of any backlog, which would delay the alert.
             Some(delay)
-                if last.finished_at.elapsed() >= delay
+                if now.since(last.finished_at) >= delay
                     && last.routers.iter().any(|result| result.history.awaits_retry()) =>
             {
                 return Some(start);
@@ -319,10 +279,6 @@ fn schedule(probes: &StatusProbes, state: &Arc<ControlPlaneState>, start: Instan
     let mut due = Vec::from_iter(due);
     due.sort_unstable();
     (index, due)
-}
-
-fn has_monitored_site(state: &ControlPlaneState) -> bool {
-    state.runtime.routers.values().any(|info| is_monitored(state, &info.router))
 }
 
 /// Estimates how many upstream connections a check of a site opens at once.
@@ -367,9 +323,5 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 const CONNECTIONS_MAX: usize = 1024;
 const CHANGE_DELAY: Duration = Duration::from_secs(3);
 const COLLECTION_INTERVAL: Duration = Duration::from_secs(1);
-/// Certificates expire and files vanish without any news.
-const QUIET_ROUNDS_MAX: u64 = 10;
 /// Sites per evaluation that get a connection probe.
 const RECHECKS_MAX: usize = 32;
-/// With more sites, routing all of them after each change would cost too much.
-const ROUTED_SITES_MAX: usize = 1000;

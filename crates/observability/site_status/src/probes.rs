@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use alerting::{Dismissals, EmptiedServices, OpenAlerts, SiteChecks};
 use balance::AdminState;
@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::change_log::ChangeLog;
 use crate::failed_instances::{FailedInstances, FailureContext, Superseded};
+use crate::moment::{Clock, Moment};
 use crate::site_check::{CheckResult, CheckTrigger, SiteChecker};
 use crate::site_health::SiteHealthMap;
 use crate::site_index::{Site, SiteIndex};
@@ -135,10 +136,18 @@ impl StatusProbes {
 
     /// Returns the index of a state, building it on first use.
     pub fn site_index(&self, state: &Arc<ControlPlaneState>) -> Arc<SiteIndex> {
+        self.site_index_at(state, Moment::now())
+    }
+
+    pub(crate) fn site_index_at(
+        &self,
+        state: &Arc<ControlPlaneState>,
+        now: Moment,
+    ) -> Arc<SiteIndex> {
         let mut known = lock(&self.index);
         let demands = self.visitors.demands();
         if self.have_alerts_changed.swap(false, Ordering::Relaxed)
-            || known.1.failures.is_outdated(&demands, self.used_sites())
+            || known.1.failures.is_outdated(&demands, self.used_sites(), now.wall)
             || !known.0.ptr_eq(&Arc::downgrade(state))
         {
             let settings = lock(&self.settings).clone();
@@ -151,6 +160,7 @@ impl StatusProbes {
                     demands,
                     dismissals: &lock(&self.dismissals),
                     used_sites: self.used_sites(),
+                    now: now.wall,
                 },
                 &mut lock(&self.superseded),
             );
@@ -179,7 +189,7 @@ impl StatusProbes {
         site: &Site,
     ) -> Result<(), TooManyChecks> {
         let _permit = self.check_permits.try_acquire().map_err(|_| TooManyChecks)?;
-        let check = self.run_check(state, index, site, CheckTrigger::Operator);
+        let check = self.run_check(state, index, site, CheckTrigger::Operator, &Moment::now);
         tokio::join!(self.refresh_dns_verdict(site.hostname.clone()), check);
         self.checked.notify_one();
         Ok(())
@@ -191,24 +201,22 @@ impl StatusProbes {
         index: &SiteIndex,
         site: &Site,
         trigger: CheckTrigger,
+        clock: Clock<'_>,
     ) {
         let Some(runner) = self.runner.get() else { return };
         self.used_sites().insert(&site.hostname);
-        let (started, checker) = (
-            SystemTime::now(),
-            SiteChecker::new(runner, state, index.routes(site, state), trigger),
-        );
+        let start = clock();
+        let checker = SiteChecker::new(runner, state, index.routes(site, state), trigger, clock);
         let previous = self.last_check(&site.hostname);
-        let Some(routers) = checker.run(previous.as_deref(), self.visitors.now_ms()).await else {
-            return;
-        };
-        let (mut checks, now) = (lock(&self.checks), SystemTime::now());
+        let start_ms = self.visitors.to_ms(start.instant);
+        let Some(routers) = checker.run(previous.as_deref(), start_ms).await else { return };
+        let (mut checks, end) = (lock(&self.checks), clock());
         let previous = checks.get(&site.hostname);
         // A slow check must not replace one that began later.
-        if previous.is_some_and(|it| (started..now).contains(&it.started)) {
+        if previous.is_some_and(|it| (start.wall..end.wall).contains(&it.started)) {
             return;
         }
-        let result = CheckResult { routers, finished_at: Instant::now(), started };
+        let result = CheckResult { routers, finished_at: end.instant, started: start.wall };
         checks.insert(site.hostname.clone(), Arc::new(result));
     }
 
@@ -240,9 +248,9 @@ impl StatusProbes {
     }
 
     /// Returns the last DNS result. A failure stays until a lookup succeeds, but a success expires.
-    pub(crate) fn dns_verdict(&self, hostname: &str) -> Option<Arc<Verdict>> {
+    pub(crate) fn dns_verdict(&self, hostname: &str, now: Moment) -> Option<Arc<Verdict>> {
         let (time, verdict) = lock(&self.dns_results).get(hostname)?.clone();
-        (verdict.is_problem() || time.elapsed() < DNS_RESULT_TTL).then_some(verdict)
+        (verdict.is_problem() || now.since(time) < DNS_RESULT_TTL).then_some(verdict)
     }
 
     async fn refresh_dns_verdict(&self, hostname: String) {
@@ -268,7 +276,7 @@ impl Default for StatusProbes {
             index: Mutex::default(),
             checks: Mutex::default(),
             checked: Notify::new(),
-            visitors: Visitors::new(),
+            visitors: Visitors::new(Instant::now()),
             settings: Mutex::default(),
             subscribed: Notify::new(),
             health: watch::Sender::default(),

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Instant;
 
 use balance::CoarseInstant;
 use routing::{Failover, Reachability, RequestTrend, Service, ServiceKind};
@@ -13,14 +12,14 @@ pub fn reachable_balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
 }
 
 /// The same without the fallbacks that wait for a failure.
-pub(crate) fn used_balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
+pub(crate) fn used_balancers(service: &Arc<Service>, now: CoarseInstant) -> Vec<&Arc<Service>> {
     find_balancers(service, |service| match &service.kind {
-        ServiceKind::Failover(failover) if !uses_fallback(failover) => vec![&failover.service],
+        ServiceKind::Failover(failover) if !uses_fallback(failover, now) => vec![&failover.service],
         _ => children(service),
     })
 }
 
-fn uses_fallback(failover: &Failover) -> bool {
+fn uses_fallback(failover: &Failover, now: CoarseInstant) -> bool {
     let (primary, statuses) = (&failover.service, &failover.fallback_statuses);
     let fails_requests = || {
         let balancers =
@@ -28,7 +27,7 @@ fn uses_fallback(failover: &Failover) -> bool {
         let mut servers = balancers.flat_map(|balancer| &balancer.servers);
         servers.any(|server| server.endpoint.outcomes.trend() != RequestTrend::NotFailing)
     };
-    primary.reachability(CoarseInstant::from_instant(Instant::now())) >= Reachability::Unreachable
+    primary.reachability(now) >= Reachability::Unreachable
         // A 404 is no failure, so its fallback counts as in use all the time.
         || statuses.contains(http::StatusCode::NOT_FOUND)
         || !statuses.is_empty() && fails_requests()

@@ -19,6 +19,7 @@ use crate::check_verdict::{
     failed_servers, grade, is_challenge, is_unreachable, judge, judge_outcome,
 };
 use crate::code::Code;
+use crate::moment::Clock;
 use crate::site_routes::{CheckTarget, Expectation, PlannedCheck, SiteRoutes, entry_point_port};
 use crate::upstream::connect_probes;
 use crate::verdict::{State, Verdict};
@@ -87,6 +88,7 @@ pub(crate) struct SiteChecker<'a> {
     state: &'a Arc<ControlPlaneState>,
     routes: &'a SiteRoutes,
     trigger: CheckTrigger,
+    clock: Clock<'a>,
     /// Routers often redirect to each other. Each request is sent once.
     reports: Mutex<HashMap<CheckTarget, Arc<SharedReport>>>,
 }
@@ -99,8 +101,9 @@ impl<'a> SiteChecker<'a> {
         state: &'a Arc<ControlPlaneState>,
         routes: &'a SiteRoutes,
         trigger: CheckTrigger,
+        clock: Clock<'a>,
     ) -> Self {
-        Self { runner, state, routes, trigger, reports: Mutex::default() }
+        Self { runner, state, routes, trigger, clock, reports: Mutex::default() }
     }
 
     /// Returns `None` while the process starts or stops.
@@ -155,7 +158,7 @@ impl<'a> SiteChecker<'a> {
         if verdict.state == State::Ok && self.routes.access.has_login() {
             verdict.cause = format!("{} The check bypasses the login.", verdict.cause).into();
         }
-        verdict = verdict.with_time(SystemTime::now());
+        verdict = verdict.with_time((self.clock)().wall);
         let server_result = |(id, verdict)| {
             let earlier =
                 previous.and_then(|result| result.failed_servers.iter().find(|it| it.id == id));
@@ -326,13 +329,13 @@ impl<'a> SiteChecker<'a> {
             let outcomes = &server.endpoint.outcomes;
             let has_passed = judge_outcome(self.state, target, outcome).state != State::Error;
             if !has_health_check {
-                outcomes.set_probe_passed_at(has_passed.then(Instant::now));
+                outcomes.set_probe_passed_at(has_passed.then(|| (self.clock)().instant));
             }
             match &outcome.result {
                 Err(error) if is_unreachable(error) => {
                     server.endpoint.record_failure(
                         FailureStage::Connect,
-                        SystemTime::now(),
+                        (self.clock)().wall,
                         || error.message(),
                     );
                 }

@@ -193,6 +193,10 @@ pub(crate) fn is_monitored(state: &ControlPlaneState, router: &Router) -> bool {
     }
 }
 
+pub(crate) fn has_monitored_site(state: &ControlPlaneState) -> bool {
+    state.runtime.routers.values().any(|info| is_monitored(state, &info.router))
+}
+
 fn monitored_sites(state: &ControlPlaneState) -> MonitoredSites {
     state.static_configuration.site_checks.sites.known().unwrap_or(MonitoredSites::Marked)
 }

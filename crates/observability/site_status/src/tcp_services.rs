@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
 
 use alerting::AlertKey;
 use availability::{Decision, Signals, VisitorSignal};
@@ -54,8 +53,9 @@ impl<'a> StatusEvaluator<'a> {
         let key = AlertKey::site(&format!("tcp:{name}"));
         let has_open_alert = self.open_alerts.contains(&key);
         let root = find(&self.state.runtime, &name);
-        let used = root.map(|it| balancers(it, false)).unwrap_or_default();
-        let balancers = root.map(|it| balancers(it, true)).unwrap_or_default();
+        let now = self.now.coarse();
+        let used = root.map(|it| balancers(it, Some(now))).unwrap_or_default();
+        let balancers = root.map(|it| balancers(it, None)).unwrap_or_default();
         let mut servers = Vec::new();
         for &(service, balancer) in &balancers {
             for (index, server) in balancer.servers.iter().enumerate() {
@@ -66,7 +66,7 @@ impl<'a> StatusEvaluator<'a> {
                     name: &server.address,
                     has_health_check,
                 };
-                let member = PoolMember::new(subject, service, &balancer.pool, index);
+                let member = PoolMember::new(subject, service, &balancer.pool, index, now);
                 servers.push(PoolMember {
                     has_probe: !server.endpoint.is_tls,
                     is_spare: member.is_spare || used.iter().all(|(other, _)| *other != service),
@@ -86,7 +86,7 @@ impl<'a> StatusEvaluator<'a> {
             )
         };
         let members = servers.iter().filter(|server| server.is_in_rotation);
-        let members = members.map(|server| Arc::new(server.subject.verdict(Instant::now())));
+        let members = members.map(|server| Arc::new(server.subject.verdict(self.now.instant)));
         let verdict = combine_member_verdicts(members.collect()).unwrap_or_else(|| {
             Arc::new(match servers.is_empty() {
                 true => Verdict::without_servers(names.iter().any(is_lost)),
@@ -102,7 +102,8 @@ impl<'a> StatusEvaluator<'a> {
             ..Signals::default()
         };
         let subject = VisitSubject::TcpService(name.as_str().into());
-        let (decision, _) = self.probes.visitors.decide(subject, "", None, signals);
+        let (decision, _) =
+            self.probes.visitors.decide(subject, "", None, signals, self.now.instant);
         if matches!(decision.visitors, VisitorSignal::Failing { .. })
             && !is_unreachable
             && !servers.is_empty()
@@ -117,7 +118,7 @@ impl<'a> StatusEvaluator<'a> {
 pub(crate) fn connect_probes(runtime: &RuntimeStatus, name: &str) -> Vec<ConnectProbe> {
     let servers = find(runtime, name)
         .into_iter()
-        .flat_map(|service| balancers(service, true))
+        .flat_map(|service| balancers(service, None))
         .flat_map(|(_, balancer)| &balancer.servers);
     servers.filter_map(|server| ConnectProbe::for_tcp(server)).take(CHECKED_SERVERS_MAX).collect()
 }
@@ -126,8 +127,11 @@ fn find<'a>(runtime: &'a RuntimeStatus, name: &str) -> Option<&'a Layer4Service>
     Some(&runtime.tcp_services.get(name)?.compiled.as_ref()?.0)
 }
 
-fn balancers(service: &Layer4Service, includes_unused: bool) -> Vec<(&str, &Layer4LoadBalancer)> {
-    let now = CoarseInstant::from_instant(Instant::now());
+/// With `used_at`, omits the fallbacks that get no connections at that time.
+fn balancers(
+    service: &Layer4Service,
+    used_at: Option<CoarseInstant>,
+) -> Vec<(&str, &Layer4LoadBalancer)> {
     let mut found = Vec::new();
     let mut pending = vec![service];
     let mut seen = HashSet::new();
@@ -138,7 +142,9 @@ fn balancers(service: &Layer4Service, includes_unused: bool) -> Vec<(&str, &Laye
                 continue;
             }
             Layer4ServiceKind::Weighted(weighted) => &weighted.services[..],
-            Layer4ServiceKind::Failover(all) if includes_unused || service.uses_fallback(now) => {
+            Layer4ServiceKind::Failover(all)
+                if used_at.is_none_or(|now| service.uses_fallback(now)) =>
+            {
                 all
             }
             Layer4ServiceKind::Failover(all) => &all[..1],

@@ -159,6 +159,7 @@ impl<'a> PoolMember<'a> {
         service: &'a str,
         pool: &ServerPool,
         index: usize,
+        now: CoarseInstant,
     ) -> Self {
         let is_in_rotation = subject.endpoint.overrides.admin_state() == AdminState::Ready
             && (pool.ignores_weights() || pool.weight(index) > 0);
@@ -168,24 +169,24 @@ impl<'a> PoolMember<'a> {
             service,
             is_in_rotation,
             has_probe: true,
-            is_spare: pool.is_standby(index, CoarseInstant::from_instant(Instant::now())),
+            is_spare: pool.is_standby(index, now),
             allows_standby: check.is_some_and(|check| check.settings.allow_standby),
         }
     }
 
-    pub(crate) fn of_router(router: &'a IndexedRouter) -> Vec<Self> {
+    pub(crate) fn of_router(router: &'a IndexedRouter, now: CoarseInstant) -> Vec<Self> {
         let Some(root) = &router.service else { return Vec::new() };
         let balancers = reachable_balancers(root);
-        let used = if balancers.len() > 1 { used_balancers(root) } else { balancers.clone() };
+        let used = if balancers.len() > 1 { used_balancers(root, now) } else { balancers.clone() };
         let members = balancers.into_iter().flat_map(|service| {
             let is_unused = !used.iter().any(|other| Arc::ptr_eq(other, service));
-            Self::of_balancer(service)
+            Self::of_balancer(service, now)
                 .map(move |it| Self { is_spare: it.is_spare || is_unused, ..it })
         });
         members.collect()
     }
 
-    fn of_balancer(service: &'a Service) -> impl Iterator<Item = Self> {
+    fn of_balancer(service: &'a Service, now: CoarseInstant) -> impl Iterator<Item = Self> {
         service.load_balancer().into_iter().flat_map(move |balancer| {
             balancer.servers.iter().enumerate().map(move |(index, server)| Self {
                 has_probe: server.forward_proxy.is_none(),
@@ -194,6 +195,7 @@ impl<'a> PoolMember<'a> {
                     &service.name,
                     &balancer.pool,
                     index,
+                    now,
                 )
             })
         })
@@ -219,8 +221,9 @@ impl<'a> ServiceVerdicts<'a> {
         state: &'a ControlPlaneState,
         changes: &'a Mutex<ChangeLog>,
         traffic: TrafficEvidence<'a>,
+        now: Instant,
     ) -> Self {
-        Self { state, changes, traffic, now: Instant::now(), cache: RefCell::default() }
+        Self { state, changes, traffic, now, cache: RefCell::default() }
     }
 
     pub(crate) fn for_service(&self, service: &Service) -> Arc<Verdict> {
@@ -254,7 +257,8 @@ impl<'a> ServiceVerdicts<'a> {
             }
             ServiceKind::LoadBalancer(_) => {
                 let servers =
-                    PoolMember::of_balancer(service).filter(|server| server.is_in_rotation);
+                    PoolMember::of_balancer(service, CoarseInstant::from_instant(self.now))
+                        .filter(|server| server.is_in_rotation);
                 servers.map(|server| own(server.subject.verdict(self.now))).collect()
             }
             ServiceKind::Internal(_) => return own(self.evaluate_local(service)),

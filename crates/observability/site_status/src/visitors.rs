@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use crate::lock;
 use crate::missed_routers::{Demands, MissedRouters};
+use crate::moment::Moment;
 use crate::visit_outcome::{is_maintenance_page, to_outcome};
 
 pub(crate) struct Visitors {
@@ -73,27 +74,27 @@ impl SubjectState {
 }
 
 impl Visitors {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(epoch: Instant) -> Self {
         let arrived = Arc::new(Notify::new());
         let waker = Arc::clone(&arrived);
         let feed = Arc::new(VisitFeed::new(move || waker.notify_one()));
-        Self { feed, arrived, epoch: Instant::now(), table: Mutex::default() }
+        Self { feed, arrived, epoch, table: Mutex::default() }
     }
 
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.to_ms(Instant::now())
+    pub(crate) fn to_ms(&self, time: Instant) -> u64 {
+        time.saturating_duration_since(self.epoch).as_millis() as u64
     }
 
     pub(crate) fn to_instant(&self, time_ms: u64) -> Instant {
         self.epoch + Duration::from_millis(time_ms)
     }
 
-    pub(crate) fn to_wall_time(&self, time_ms: u64) -> SystemTime {
-        SystemTime::now() - Duration::from_millis(self.now_ms().saturating_sub(time_ms))
+    pub(crate) fn to_wall_time(&self, time_ms: u64, now: Moment) -> SystemTime {
+        now.wall - now.since(self.to_instant(time_ms))
     }
 
     /// Takes in new visits, and logs those that have ended.
-    pub(crate) fn collect(&self, state: &ControlPlaneState) {
+    pub(crate) fn collect(&self, state: &ControlPlaneState, now: Instant) {
         let mut table = lock(&self.table);
         let Table { subjects, missed, demands, generation, has_new_failure } = &mut *table;
         if state.generation > *generation {
@@ -108,7 +109,6 @@ impl Visitors {
         for visit in self.feed.take_all() {
             subjects.entry(visit.subject.clone()).or_default().in_flight.push(visit);
         }
-        let now = Instant::now();
         for subject in subjects.values_mut() {
             *has_new_failure |= self.advance(subject, missed, state, now);
         }
@@ -145,6 +145,7 @@ impl Visitors {
         hostname: &str,
         host: Option<u32>,
         signals: Signals,
+        now: Instant,
     ) -> (Decision, VisitorDetails) {
         let subjects = &mut lock(&self.table).subjects;
         if signals.check.is_none() && !signals.is_unreachable && !subjects.contains_key(&subject) {
@@ -152,7 +153,6 @@ impl Visitors {
         }
         let SubjectState { log, in_flight, details, decisions, .. } =
             subjects.entry(subject).or_default();
-        let now = Instant::now();
         let samples = log.samples(self.waiting(in_flight, now), host);
         let position = decisions
             .binary_search_by(|(name, _)| name.as_str().cmp(hostname))
@@ -169,10 +169,10 @@ impl Visitors {
         (*decision, details.clone())
     }
 
-    pub(crate) fn samples(&self, subject: &VisitSubject) -> Vec<Sample> {
+    pub(crate) fn samples(&self, subject: &VisitSubject, now: Instant) -> Vec<Sample> {
         let table = lock(&self.table);
         let Some(state) = table.subjects.get(subject) else { return Vec::new() };
-        state.log.samples(self.waiting(&state.in_flight, Instant::now()), None)
+        state.log.samples(self.waiting(&state.in_flight, now), None)
     }
 
     /// Returns the IDs of the servers at which requests have piled up since the last response.
@@ -243,13 +243,10 @@ impl Visitors {
             server: visit.server(),
             outcome,
             started_ms: self.to_ms(visit.started_at),
-            ended_ms: self.to_ms(end),
+            // A worker may have begun the request after the evaluation has read the clock.
+            ended_ms: self.to_ms(end.max(visit.started_at)),
             is_counterexample: visit.is_counterexample,
         }
-    }
-
-    fn to_ms(&self, time: Instant) -> u64 {
-        time.saturating_duration_since(self.epoch).as_millis() as u64
     }
 }
 

@@ -102,7 +102,7 @@ impl StatusEvaluator<'_> {
             all.iter_mut().for_each(excuse);
         }
         if let Some(since_ms) = decision.failing_since_ms {
-            let since = self.probes.visitors.to_wall_time(since_ms);
+            let since = self.probes.visitors.to_wall_time(since_ms, self.now);
             for verdict in all.iter_mut().filter(|verdict| verdict.state == State::Error) {
                 *verdict = Arc::new(Verdict::clone(verdict).with_time(since));
             }
@@ -163,8 +163,11 @@ impl StatusEvaluator<'_> {
         if instances.is_empty() {
             return verdict;
         }
-        let server_count =
-            if router.is_withdrawn { 0 } else { PoolMember::of_router(router).len() };
+        let server_count = if router.is_withdrawn {
+            0
+        } else {
+            PoolMember::of_router(router, self.now.coarse()).len()
+        };
         let has_error = self.has_open_alert(router, site);
         let gone = instances.iter().find(|it| it.kind == InstanceFailure::Unexplained);
         let is_listed_for_alert = router.is_withdrawn && gone.is_none();
@@ -202,6 +205,7 @@ impl StatusEvaluator<'_> {
             hostname,
             is_one_of_many.then(|| hash_host(hostname)),
             signals,
+            self.now.instant,
         )
     }
 
@@ -262,7 +266,7 @@ impl StatusEvaluator<'_> {
             }
             VisitorSignal::Doubtful { last_failure_ms, .. }
                 if lock(&self.probes.changes).router_changed_at(router)
-                    > Some(self.probes.visitors.to_wall_time(last_failure_ms)) =>
+                    > Some(self.probes.visitors.to_wall_time(last_failure_ms, self.now)) =>
             {
                 let cause = "Requests failed before the last configuration change.";
                 return Some(Verdict::new(State::Unchecked, Code::RequestsUnchecked, cause));
@@ -280,7 +284,7 @@ impl StatusEvaluator<'_> {
         let result = check.routers.iter().find(|result| result.router == router.name)?;
         let is_current =
             || self.index.routes(site, self.state).checks.iter().any(|it| result.is_for(it));
-        let is_fresh = site.is_monitored || check.finished_at.elapsed() < CHECK_RESULT_TTL;
+        let is_fresh = site.is_monitored || self.now.since(check.finished_at) < CHECK_RESULT_TTL;
         (result.history.failure_count > 0 || is_fresh && is_current()).then(|| LastCheck {
             verdict: Arc::clone(&result.verdict),
             history: result.is_graded.then_some(result.history),

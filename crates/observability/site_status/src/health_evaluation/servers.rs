@@ -1,7 +1,7 @@
 //! Finds the servers and instances that keep failing while their route works.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alerting::{ALL_SERVERS, AlertKey, Extent};
 use availability::{Sample, ServerHistory, ServerSignals, VisitorSignal};
@@ -52,7 +52,8 @@ impl HealthEvaluation<'_> {
             }
             evidence.stuck = probes.visitors.stuck_servers(&router.subject());
             if servers.len() > 1 {
-                evidence.samples = probes.visitors.samples(&router.subject());
+                evidence.samples =
+                    probes.visitors.samples(&router.subject(), self.status.now.instant);
             }
             let result =
                 check.iter().flat_map(|check| &check.routers).find(|it| it.router == router.name);
@@ -130,7 +131,8 @@ impl HealthEvaluation<'_> {
             return SiteHealth::Maintenance;
         }
         let endpoint = server.subject.endpoint;
-        let verdict = server.subject.verdict(Instant::now());
+        let now = self.status.now;
+        let verdict = server.subject.verdict(now.instant);
         // Without a warning, the router does not need its servers, as when Sablier has stopped them.
         let is_unreachable = verdict.state == State::Error
             && verdict.code != Code::UpstreamEjected
@@ -145,10 +147,10 @@ impl HealthEvaluation<'_> {
             Some(result) => Some(result.verdict.clone()),
             None => evidence.stuck.contains(&endpoint.id).then(backlog_verdict),
         };
-        let now_ms = self.status.probes.visitors.now_ms();
+        let now_ms = self.status.probes.visitors.to_ms(now.instant);
         let (failure_bits, stage) = endpoint.outcomes.export();
         let last_failure = endpoint.last_failures.failure().filter(|_| failure_bits != 0);
-        let age = last_failure.as_ref().and_then(|failure| failure.time.elapsed().ok());
+        let age = last_failure.as_ref().map(|failure| now.since_wall(failure.time));
         let signals = ServerSignals {
             id: endpoint.id,
             now_ms,
@@ -209,7 +211,7 @@ impl HealthEvaluation<'_> {
         let grace_period = Duration::from_millis(self.status.delay_ms()) * ROLLOUT_DELAYS;
         let mut updates = self.status.state.updates.iter();
         updates.any(|it| it.reuses_addresses && *it.provider == *provider_of(server.service))
-            && changed_at.and_then(|time| time.elapsed().ok()).is_some_and(|age| age < grace_period)
+            && changed_at.is_some_and(|time| self.status.now.since_wall(time) < grace_period)
     }
 }
 
