@@ -29,8 +29,9 @@ use crate::site_routes::SiteRoutes;
 use crate::traffic_evidence::TrafficEvidence;
 use crate::upstream::{PoolMember, ServiceVerdicts, drained_machines};
 use crate::verdict::{ObjectKind, State, Verdict};
+use crate::visitors::Decisions;
 
-/// Evaluates statuses for one API response.
+/// Evaluates statuses for one API response, or for one step of `health_step.rs`.
 pub struct StatusEvaluator<'a> {
     pub state: &'a ControlPlaneState,
     pub index: &'a SiteIndex,
@@ -43,6 +44,9 @@ pub struct StatusEvaluator<'a> {
     rates: HashMap<Arc<str>, TrafficRates>,
     /// The upstream status of parent routers, by name.
     parent_verdicts: RefCell<HashMap<String, Arc<Verdict>>>,
+    /// What the rule has decided in this evaluation. Only a step stores them, so that a reader of
+    /// the API cannot affect an alert.
+    pub(crate) decisions: RefCell<Decisions>,
     /// Of the sites, or the kind of object, that the response lists.
     remote: Arc<RemoteObservations>,
     is_data_node_report: bool,
@@ -58,6 +62,7 @@ impl<'a> StatusEvaluator<'a> {
         probes: &'a StatusProbes,
         traffic: &'a TrafficStats,
     ) -> Self {
+        probes.was_read.notify_one();
         Self::at(Moment::now(), state, index, orders, probes, traffic)
     }
 
@@ -86,6 +91,7 @@ impl<'a> StatusEvaluator<'a> {
             traffic,
             rates: traffic.rates(TrafficScope::Router).into_iter().collect(),
             parent_verdicts: RefCell::default(),
+            decisions: RefCell::default(),
             remote: Arc::default(),
             is_data_node_report: false,
             routes_all_sites: true,

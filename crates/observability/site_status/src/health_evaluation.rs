@@ -207,11 +207,7 @@ impl<'a> HealthEvaluation<'a> {
             }
             None => awaits_check().then_some(false),
         };
-        let decision = status
-            .probes
-            .visitors
-            .last_decision(&router.subject(), &site.hostname)
-            .unwrap_or_default();
+        let decision = status.last_decision(router, &site.hostname);
         let evidence = RouteEvidence {
             verdicts,
             decision,
@@ -222,13 +218,16 @@ impl<'a> HealthEvaluation<'a> {
     }
 
     fn add_router_without_host(&mut self, router: &IndexedRouter) {
+        if !router.hostnames.is_empty() {
+            return;
+        }
+        // A parent raises no alert, but its status in the API needs a current decision too.
+        let mut verdicts = self.status.router_verdicts(router, &[]);
         let Some(subject) = router.alert_subject() else { return };
         let key = AlertKey::site(&subject);
-        let mut verdicts = self.status.router_verdicts(router, &[]);
         // Findings have their own alerts.
         verdicts.retain(|verdict| verdict.code != Code::ConfigurationError);
-        let decision =
-            self.status.probes.visitors.last_decision(&router.subject(), "").unwrap_or_default();
+        let decision = self.status.last_decision(router, "");
         let evidence = RouteEvidence {
             verdicts,
             decision,

@@ -72,7 +72,7 @@ impl HealthTracker {
         unknown.map(|key| key.subject.clone()).collect()
     }
 
-    /// Returns the health of all sites.
+    /// Returns the health of all sites. Nothing else advances the decisions of the rule.
     pub(crate) fn step(&mut self, evidence: &Evidence<'_>, now: Moment) -> SiteHealthMap {
         let Evidence { state, orders, probes, traffic } = *evidence;
         let index = probes.site_index_at(state, now);
@@ -82,6 +82,7 @@ impl HealthTracker {
         let previous = std::mem::take(&mut self.memory);
         let (all, memory) = HealthEvaluation::run(&status, &self.connectable, previous);
         self.memory = memory;
+        probes.visitors.store(status.decisions.take());
         all
     }
 

@@ -159,24 +159,31 @@ impl SiteMonitor {
         loop {
             self.pause_evaluation().await;
             self.probes.drop_outdated_index(&self.state.borrow());
-            if self.probes.health.receiver_count() == 0 {
-                self.probes.subscribed.notified().await;
-                continue;
+            let has_subscriber = self.probes.health.receiver_count() > 0;
+            if has_subscriber {
+                if !self.is_step_due(&mut tracker) {
+                    continue;
+                }
+                self.recheck_alerted_sites(&mut tracker).await;
+            } else {
+                tokio::select! {
+                    () = self.probes.subscribed.notified() => continue,
+                    () = self.probes.was_read.notified() => {}
+                }
             }
-            let has_changed = self.state.has_changed().unwrap_or(false);
-            let state = Arc::clone(&self.state.borrow_and_update());
-            if !tracker.is_due(&self.probes, &state, has_changed, Moment::now()) {
-                continue;
-            }
-            drop(state);
-            self.recheck_alerted_sites(&mut tracker).await;
             let monitor = self.clone();
             let step = move || {
-                monitor.evaluate_health(&mut tracker);
+                monitor.evaluate_health(&mut tracker, has_subscriber);
                 tracker
             };
             tracker = spawn_blocking(step).await.unwrap_or_default();
         }
+    }
+
+    fn is_step_due(&mut self, tracker: &mut HealthTracker) -> bool {
+        let has_changed = self.state.has_changed().unwrap_or(false);
+        let state = Arc::clone(&self.state.borrow_and_update());
+        tracker.is_due(&self.probes, &state, has_changed, Moment::now())
     }
 
     /// Follows the number of routers, because readiness can precede the state that has them.
@@ -222,7 +229,7 @@ impl SiteMonitor {
         );
     }
 
-    fn evaluate_health(&self, tracker: &mut HealthTracker) {
+    fn evaluate_health(&self, tracker: &mut HealthTracker, has_subscriber: bool) {
         let (state, orders) = (Arc::clone(&self.state.borrow()), self.orders.borrow().clone());
         let evidence = Evidence {
             state: &state,
@@ -231,6 +238,10 @@ impl SiteMonitor {
             traffic: &self.traffic,
         };
         let all = tracker.step(&evidence, Moment::now());
+        // No further step would follow to correct a published result.
+        if !has_subscriber {
+            return;
+        }
         if all.values().any(SiteHealth::is_down) {
             self.probes.spawn_recheck(&state.runtime, &Handle::current());
         }

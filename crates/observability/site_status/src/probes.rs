@@ -39,6 +39,8 @@ pub struct StatusProbes {
     /// Wakes the scheduler after an operator's check.
     pub(crate) checked: Notify,
     pub(crate) subscribed: Notify,
+    /// Without a subscriber, only a read of the API calls for a step.
+    pub(crate) was_read: Notify,
     pub(crate) health: watch::Sender<Option<Arc<SiteHealthMap>>>,
     open_alerts: Mutex<Arc<OpenAlerts>>,
     have_alerts_changed: AtomicBool,
@@ -279,6 +281,7 @@ impl Default for StatusProbes {
             visitors: Visitors::new(Instant::now()),
             settings: Mutex::default(),
             subscribed: Notify::new(),
+            was_read: Notify::new(),
             health: watch::Sender::default(),
             open_alerts: Mutex::default(),
             have_alerts_changed: AtomicBool::new(false),

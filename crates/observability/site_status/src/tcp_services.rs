@@ -102,8 +102,7 @@ impl<'a> StatusEvaluator<'a> {
             ..Signals::default()
         };
         let subject = VisitSubject::TcpService(name.as_str().into());
-        let (decision, _) =
-            self.probes.visitors.decide(subject, "", None, signals, self.now.instant);
+        let (decision, _) = self.apply_rule(subject, "", None, signals);
         if matches!(decision.visitors, VisitorSignal::Failing { .. })
             && !is_unreachable
             && !servers.is_empty()

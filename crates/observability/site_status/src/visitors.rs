@@ -14,6 +14,9 @@ use crate::missed_routers::{Demands, MissedRouters};
 use crate::moment::Moment;
 use crate::visit_outcome::{is_maintenance_page, to_outcome};
 
+/// By subject and hostname.
+pub(crate) type Decisions = HashMap<(VisitSubject, String), Decision>;
+
 pub(crate) struct Visitors {
     pub(crate) feed: Arc<VisitFeed>,
     pub(crate) arrived: Arc<Notify>,
@@ -52,6 +55,14 @@ pub(crate) struct VisitorDetails {
 }
 
 impl SubjectState {
+    fn decision(&self, hostname: &str) -> Option<Decision> {
+        Some(self.decisions[self.position(hostname).ok()?].1)
+    }
+
+    fn position(&self, hostname: &str) -> Result<usize, usize> {
+        self.decisions.binary_search_by(|(name, _)| name.as_str().cmp(hostname))
+    }
+
     fn update_backlog(&mut self, now_ms: u64) {
         let heads = self.in_flight.iter().filter_map(|visit| visit.head.get());
         let responses = heads.filter(|(_, result)| {
@@ -138,35 +149,41 @@ impl Visitors {
         lock(&self.table).subjects.get(subject).is_some_and(|state| state.log.shows_content())
     }
 
-    /// Applies the rule to these signals and the visitors. `host` selects those of one hostname.
+    /// Applies the rule to these signals, the visitors and the stored decision. `host` selects the
+    /// visitors of one hostname. Returns `None` if nothing is known.
     pub(crate) fn decide(
         &self,
-        subject: VisitSubject,
+        subject: &VisitSubject,
         hostname: &str,
         host: Option<u32>,
         signals: Signals,
         now: Instant,
-    ) -> (Decision, VisitorDetails) {
+    ) -> Option<(Decision, VisitorDetails)> {
+        let (table, unvisited) = (lock(&self.table), SubjectState::default());
+        let has_probe_result = signals.check.is_some() || signals.is_unreachable;
+        let state = table.subjects.get(subject).or(has_probe_result.then_some(&unvisited))?;
+        let samples = state.log.samples(self.waiting(&state.in_flight, now), host);
+        let previous = state.decision(hostname).unwrap_or_default();
+        let signals = Signals { now_ms: self.to_ms(now), samples, ..signals };
+        Some((availability::decide(&previous, signals), state.details.clone()))
+    }
+
+    /// Stores decisions as the input of the next ones.
+    pub(crate) fn store(&self, decisions: Decisions) {
         let subjects = &mut lock(&self.table).subjects;
-        if signals.check.is_none() && !signals.is_unreachable && !subjects.contains_key(&subject) {
-            return Default::default();
-        }
-        let SubjectState { log, in_flight, details, decisions, .. } =
-            subjects.entry(subject).or_default();
-        let samples = log.samples(self.waiting(in_flight, now), host);
-        let position = decisions
-            .binary_search_by(|(name, _)| name.as_str().cmp(hostname))
-            .unwrap_or_else(|position| {
-                if decisions.is_empty() {
-                    decisions.reserve_exact(1);
+        for ((subject, hostname), decision) in decisions {
+            let state = subjects.entry(subject).or_default();
+            match state.position(&hostname) {
+                Ok(position) => state.decisions[position].1 = decision,
+                Err(position) => {
+                    // Most routers have one hostname.
+                    if state.decisions.is_empty() {
+                        state.decisions.reserve_exact(1);
+                    }
+                    state.decisions.insert(position, (hostname, decision));
                 }
-                decisions.insert(position, (hostname.to_owned(), Decision::default()));
-                position
-            });
-        let decision = &mut decisions[position].1;
-        *decision =
-            availability::decide(decision, Signals { now_ms: self.to_ms(now), samples, ..signals });
-        (*decision, details.clone())
+            }
+        }
     }
 
     pub(crate) fn samples(&self, subject: &VisitSubject, now: Instant) -> Vec<Sample> {
@@ -181,10 +198,12 @@ impl Visitors {
         table.subjects.get(subject).map(|state| state.stuck_servers.clone()).unwrap_or_default()
     }
 
-    pub(crate) fn last_decision(&self, subject: &VisitSubject, hostname: &str) -> Option<Decision> {
-        let table = lock(&self.table);
-        let decisions = &table.subjects.get(subject)?.decisions;
-        Some(decisions[decisions.binary_search_by(|(name, _)| name.as_str().cmp(hostname)).ok()?].1)
+    pub(crate) fn stored_decision(
+        &self,
+        subject: &VisitSubject,
+        hostname: &str,
+    ) -> Option<Decision> {
+        lock(&self.table).subjects.get(subject)?.decision(hostname)
     }
 
     /// Returns `true` if a request has failed or is overdue.

@@ -6,7 +6,7 @@ use alerting::{AlertKey, Extent};
 use availability::{CheckGrade, CheckHistory, CheckSignal, Decision, Signals, VisitorSignal};
 use config::dynamic::{AccessRestriction, Middleware, SiteCheckMode};
 use provider_api::InstanceFailure;
-use telemetry::visits::hash_host;
+use telemetry::visits::{VisitSubject, hash_host};
 
 use super::StatusEvaluator;
 use crate::code::Code;
@@ -121,8 +121,29 @@ impl StatusEvaluator<'_> {
         site: &Site,
     ) -> Option<Arc<Verdict>> {
         let check = self.last_check(router, site)?;
-        let decision = self.probes.visitors.last_decision(&router.subject(), &site.hostname);
-        Some(check.into_verdict(decision.unwrap_or_default().check))
+        Some(check.into_verdict(self.last_decision(router, &site.hostname).check))
+    }
+
+    pub(crate) fn last_decision(&self, router: &IndexedRouter, hostname: &str) -> Decision {
+        let key = (router.subject(), hostname.to_owned());
+        let own = self.decisions.borrow().get(&key).copied();
+        own.or_else(|| self.probes.visitors.stored_decision(&key.0, hostname)).unwrap_or_default()
+    }
+
+    /// `host` selects the visitors of one hostname.
+    pub(crate) fn apply_rule(
+        &self,
+        subject: VisitSubject,
+        hostname: &str,
+        host: Option<u32>,
+        signals: Signals,
+    ) -> (Decision, VisitorDetails) {
+        let result =
+            self.probes.visitors.decide(&subject, hostname, host, signals, self.now.instant);
+        if let Some((decision, _)) = &result {
+            self.decisions.borrow_mut().insert((subject, hostname.to_owned()), *decision);
+        }
+        result.unwrap_or_default()
     }
 
     pub(crate) fn delay_ms(&self) -> u64 {
@@ -200,13 +221,8 @@ impl StatusEvaluator<'_> {
         };
         let is_one_of_many =
             router.is_host_bound && router.hostnames.len() > 1 && !hostname.contains('*');
-        self.probes.visitors.decide(
-            router.subject(),
-            hostname,
-            is_one_of_many.then(|| hash_host(hostname)),
-            signals,
-            self.now.instant,
-        )
+        let host = is_one_of_many.then(|| hash_host(hostname));
+        self.apply_rule(router.subject(), hostname, host, signals)
     }
 
     fn check_signals(
