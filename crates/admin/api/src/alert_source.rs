@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use alerting::{
     AlertKey, AlertKind, AlertSource, Condition, Dismissals, EmptiedServices, LocalReport,
@@ -10,7 +11,7 @@ use alerting::{
 use config::{Cause, Diagnostic};
 use control::{ControlPlaneState, IssuanceStatus, ManagedCertificateStatus};
 use provider_api::ProviderHealth;
-use site_status::{SiteHealth, SiteHealthMap, StatusProbes};
+use site_status::{SiteHealthMap, StatusProbes};
 use tokio::sync::watch;
 
 use crate::overload_alert::OverloadWatch;
@@ -51,11 +52,9 @@ impl AlertSource for NodeAlertSource {
             problems.entry(key).or_insert(problem);
         }
         problems.extend(self.overload.lock().unwrap_or_else(PoisonError::into_inner).problem());
+        let now = Instant::now();
         for (key, health) in sites.iter().flat_map(|it| it.iter()) {
-            if let SiteHealth::Down { problem, since } = health {
-                let age = since.map(|time| time.elapsed()).unwrap_or_default();
-                problems.insert(key.clone(), problem.clone().with_age(age));
-            }
+            problems.extend(health.problem(now).map(|problem| (key.clone(), problem)));
         }
         // A provider that has not delivered since the start may still bring a problem back.
         let is_starting = state.providers.iter().any(|it| it.health == ProviderHealth::Starting);
@@ -66,12 +65,10 @@ impl AlertSource for NodeAlertSource {
         let ordering: HashSet<_> = ordering.filter_map(|it| it.names.first()).collect();
         let condition = |key: &AlertKey| match key.kind {
             _ if problems.contains_key(key) => Condition::Failing,
-            AlertKind::Site => match sites.as_ref().and_then(|it| it.get(key)) {
-                Some(SiteHealth::Up) => Condition::Recovered,
-                Some(SiteHealth::Maintenance) => Condition::Maintenance,
-                Some(SiteHealth::Removed) if has_all_sites => Condition::Removed,
-                _ => Condition::Unknown,
-            },
+            AlertKind::Site => {
+                let health = sites.as_ref().and_then(|it| it.get(key));
+                health.map_or(Condition::Unknown, |it| it.condition(has_all_sites))
+            }
             AlertKind::Certificate if ordering.contains(&key.subject) => Condition::Unknown,
             _ if is_starting || state.generation == 0 => Condition::Unknown,
             _ => Condition::Recovered,

@@ -116,6 +116,12 @@ impl ControlPlaneState {
 #[derive(Clone, Default)]
 pub struct ExportableEvaluation(pub(crate) Option<Arc<EvaluatedConfig>>);
 
+impl From<Arc<EvaluatedConfig>> for ExportableEvaluation {
+    fn from(evaluated: Arc<EvaluatedConfig>) -> Self {
+        Self(Some(evaluated))
+    }
+}
+
 impl std::fmt::Debug for ExportableEvaluation {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(if self.0.is_some() { "InForce" } else { "no active configuration" })

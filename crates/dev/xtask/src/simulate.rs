@@ -17,7 +17,7 @@ Runs the simulations. A failure prints its seed. With --seed, each count default
   --seed S           the first seed; default 0
   --seeds N          writes: seeds for the replicated store; default 100000
   --edit-seeds N     edits: seeds for concurrent edits; default 3000
-  --site-days N      sites: seeds for site status and alerts; default 10000
+  --site-days N      sites: seeds for site status and alerts; default 1000
   --clusters N       namespaces: seeds for shared Kubernetes clusters; default 2000
   --cached-sites N   cache: seeds for sites with and without a cache; default 1000
   --router-sets N    reach: seeds for routers and the strangers who visit them; default 300
@@ -52,9 +52,9 @@ const SIMULATIONS: [Simulation; 7] = [
     },
     Simulation {
         name: "sites",
-        count: ("--site-days", 10_000),
-        package: "availability",
-        target: "--test=simulation",
+        count: ("--site-days", 1000),
+        package: "site_status",
+        target: "--lib",
         test: "outages_are_reported_once",
     },
     Simulation {

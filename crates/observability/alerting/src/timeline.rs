@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use crate::delivery::DeliveryState;
 use crate::ledger::Ledger;
-use crate::observation::{AlertKey, Condition, Observations, Problem};
+use crate::observation::{AlertKey, LocalReport};
+use crate::polling::combine;
 use crate::tracker::{Tick, Tracker};
 
 /// Runs the real state machine with the default delay, for the simulation of sites.
@@ -19,19 +20,14 @@ impl AlertTimeline {
         Self { tracker: Tracker::default(), ledger: Ledger::default(), start }
     }
 
-    pub fn is_open(&self, key: &AlertKey) -> bool {
-        self.ledger.is_open(key)
+    pub fn open_alerts(&self) -> Vec<AlertKey> {
+        self.ledger.open_alerts().map(|alert| alert.key.clone()).collect()
     }
 
-    /// Polls once. Returns the text of the messages that a destination gets.
-    pub fn poll(&mut self, now_ms: u64, conditions: Vec<(AlertKey, Condition)>) -> Vec<String> {
-        let mut observations = Observations::default();
-        for (key, condition) in conditions {
-            if condition == Condition::Failing {
-                observations.problems.insert(key.clone(), Problem::default());
-            }
-            observations.conditions.insert(key, condition);
-        }
+    /// Takes a node's report on [`Self::open_alerts`]. Returns the text of the messages that a
+    /// destination gets.
+    pub fn poll(&mut self, now_ms: u64, report: LocalReport) -> Vec<String> {
+        let observations = combine(&self.ledger, vec![(String::new(), report)], &[]);
         let state = DeliveryState { cursor: self.ledger.last_id(), ..DeliveryState::default() };
         let delay = config::static_config::Alerts::default().delay.as_std();
         let tick =

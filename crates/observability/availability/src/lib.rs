@@ -10,7 +10,7 @@
 //! - One server among its siblings: `server_history.rs`
 //! - Requests that pile up: `backlog.rs`
 //! - Whether anyone misses a site that is gone: `regulars.rs`
-//! - The traffic model: `crates/observability/availability/tests/simulation/model.rs`
+//! - The traffic model: `crates/observability/site_status/src/simulation/model.rs`
 
 mod backlog;
 mod check_history;

@@ -17,6 +17,7 @@
 //! - Crashed containers: `failed_instances.rs`; sites that are gone: `missed_routers.rs`, and
 //!   `unused_sites.rs` for those that no one misses
 //! - The last change to a site: `change_log.rs`
+//! - Seeded days of traffic and outages: `simulation/`
 
 mod access;
 mod certificate;
@@ -37,6 +38,8 @@ mod monitor;
 mod observations;
 mod probes;
 mod service_tree;
+#[cfg(test)]
+mod simulation;
 mod site_check;
 mod site_health;
 mod site_index;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use alerting::{AlertKey, Problem};
+use alerting::{AlertKey, Condition, Problem};
 
 /// All sites of this node, and their routes and servers that fail or have an open alert. A subject
 /// is a hostname, `router:NAME` without one, or `tcp:SERVICE`.
@@ -28,6 +28,25 @@ pub enum SiteHealth {
 }
 
 impl SiteHealth {
+    /// Returns the problem of a site that is down, with its age.
+    pub fn problem(&self, now: Instant) -> Option<Problem> {
+        let Self::Down { problem, since } = self else { return None };
+        let age = since.map(|time| now.saturating_duration_since(time)).unwrap_or_default();
+        Some(problem.clone().with_age(age))
+    }
+
+    /// Returns the condition of its open alert. Until `has_all_sites`, a provider may still bring
+    /// a missing site back.
+    pub fn condition(&self, has_all_sites: bool) -> Condition {
+        match self {
+            Self::Down { .. } => Condition::Failing,
+            Self::Up => Condition::Recovered,
+            Self::Maintenance => Condition::Maintenance,
+            Self::Removed if has_all_sites => Condition::Removed,
+            Self::Removed | Self::Unknown => Condition::Unknown,
+        }
+    }
+
     pub(crate) fn is_down(&self) -> bool {
         matches!(self, Self::Down { .. })
     }

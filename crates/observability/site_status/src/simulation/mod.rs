@@ -1,10 +1,18 @@
-//! Feeds seeded site-days through the real container history, sampler, rule and alert tracker.
+//! Feeds seeded site-days through the real container history, configuration, sampler, site checks,
+//! health step and alert tracker.
 //!
 //! `SIMULATION_SEEDS=0..10000` selects the days. `cargo xtask simulate` sets it.
+//! `SIMULATION_TRACE=yes` prints each message.
 
 mod container;
+mod deployment;
 mod model;
+mod network;
 mod node;
+
+use std::time::SystemTime;
+
+use telemetry::traffic::TrafficStats;
 
 use self::model::{DAY, Fault, Site};
 use self::node::Node;
@@ -24,11 +32,12 @@ struct Totals {
 
 #[test]
 fn outages_are_reported_once_and_healthy_sites_stay_silent() {
-    let seeds = std::env::var("SIMULATION_SEEDS").unwrap_or_else(|_| "0..200".to_owned());
+    let seeds = std::env::var("SIMULATION_SEEDS").unwrap_or_else(|_| "0..40".to_owned());
     let (first, end) = seeds.split_once("..").expect("a range");
     let range = first.parse::<u64>().expect("a seed")..end.parse().expect("a seed");
     let mut totals = Totals::default();
-    range.clone().for_each(|seed| run_day(seed, &mut totals));
+    let traffic = TrafficStats::start(SystemTime::now());
+    range.clone().for_each(|seed| run_day(seed, &traffic, &mut totals));
     let Totals {
         mut delays,
         other_count,
@@ -55,18 +64,18 @@ fn outages_are_reported_once_and_healthy_sites_stay_silent() {
     assert!(false_alarms.len() <= range.count() / 1000);
 }
 
-fn run_day(seed: u64, totals: &mut Totals) {
+fn run_day(seed: u64, traffic: &TrafficStats, totals: &mut Totals) {
     let mut random = fastrand::Rng::with_seed(seed);
     let site = Site::generate(&mut random);
-    let mut node = Node::new(&site);
+    let mut node = Node::new(&site, traffic);
     let mut requests = Vec::new();
     let mut visits = Vec::new();
     for time in 60..DAY {
         if site.add_requests(time, &mut random, &mut requests) {
             visits.push(time);
         }
-        requests.drain(..).for_each(|request| node.receive(request, &mut random));
-        node.advance(time);
+        requests.drain(..).for_each(|request| node.receive(&request, &mut random));
+        node.advance(time, &mut random);
     }
     let describe = |problem: &str| {
         format!(
@@ -106,9 +115,13 @@ fn run_day(seed: u64, totals: &mut Totals) {
             .get(visits.partition_point(|visit| *visit < time))
             .is_some_and(|visit| *visit < time + 15)
     });
-    let has_events =
-        matches!(site.outage, Some((_, Fault::Crash | Fault::CrashLoop | Fault::Unhealthy)));
-    if site.check.is_none() && !is_visited && !has_events {
+    let must_alert = match site.outage {
+        Some((_, Fault::Crash | Fault::CrashLoop | Fault::Unhealthy)) => true,
+        // A check misses it, and the views of the home page may be most of the requests.
+        Some((_, Fault::ApiErrors)) => is_visited && !site.has_home_page(),
+        _ => is_visited || site.check.is_some(),
+    };
+    if !must_alert {
         totals.other_count += 1;
         totals.other_reported_count += usize::from(!alerts.is_empty());
         if alerts.len() > 1

@@ -6,14 +6,16 @@ use availability::{CheckGrade, Outcome, SampledRequest};
 use fastrand::Rng;
 use telemetry::visits::VisitRequest;
 
-pub(crate) const DAY: u64 = 86_400;
+pub(super) const DAY: u64 = 86_400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(super) enum Fault {
     Refused,
     Errors,
     /// Assets and the health endpoint still work.
     PageErrors,
+    /// The same, and `/` works too, so a check passes.
+    ApiErrors,
     Hang,
     /// A middleware's service is down.
     Dependency,
@@ -27,7 +29,7 @@ pub(crate) enum Fault {
 }
 
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(super) struct Site {
     /// The daily mean of page views per second.
     rate: f64,
     /// One for a GraphQL API.
@@ -39,19 +41,19 @@ pub(crate) struct Site {
     has_long_polls: bool,
     has_health_poller: bool,
     /// The result of a check while the site works, if it is checked.
-    pub(crate) check: Option<CheckGrade>,
+    pub(super) check: Option<CheckGrade>,
     deployments: Vec<(Range<u64>, Fault)>,
     crawls: Vec<Range<u64>>,
     /// One client repeats a broken URL.
     retry_loops: Vec<Range<u64>>,
-    pub(crate) outage: Option<(Range<u64>, Fault)>,
+    pub(super) outage: Option<(Range<u64>, Fault)>,
     /// The share of the requests that the second server gets, if there is one.
-    pub(crate) canary_share: f64,
-    pub(crate) canary_outage: Option<(Range<u64>, Fault)>,
+    pub(super) canary_share: f64,
+    pub(super) canary_outage: Option<(Range<u64>, Fault)>,
 }
 
 impl Site {
-    pub(crate) fn generate(random: &mut Rng) -> Self {
+    pub(super) fn generate(random: &mut Rng) -> Self {
         let rate = 20.0 * 10_000_f64.powf(random.f64()) / DAY as f64;
         let is_api = random.u8(..4) == 0;
         let grade = if is_api {
@@ -67,11 +69,12 @@ impl Site {
             Fault::Refused,
             Fault::Errors,
             Fault::PageErrors,
+            Fault::ApiErrors,
             Fault::Hang,
             Fault::Dependency,
             Fault::NotFound,
         ];
-        let fault = pick(random, &faults[..if is_api { 5 } else { 6 }]);
+        let fault = pick(random, &faults[..if is_api { 6 } else { 7 }]);
         let mut site = Self {
             rate,
             page_count: if is_api { pick(random, &[1, 10]) } else { random.u32(5..200) },
@@ -119,18 +122,30 @@ impl Site {
     }
 
     /// Returns `true` if the second server gets a page view every ten seconds, even at night.
-    pub(crate) fn has_busy_canary(&self) -> bool {
+    pub(super) fn has_busy_canary(&self) -> bool {
         self.rate * self.canary_share >= 0.2
     }
 
     /// Returns the fault at a time, and its end.
-    pub(crate) fn fault(&self, time: u64) -> Option<(Fault, u64)> {
+    pub(super) fn fault(&self, time: u64) -> Option<(Fault, u64)> {
         let mut all = self.outage.iter().chain(&self.deployments);
         all.find(|(period, _)| period.contains(&time)).map(|(period, fault)| (*fault, period.end))
     }
 
+    /// The same for one of its servers.
+    pub(super) fn fault_of_server(&self, time: u64, is_canary: bool) -> Option<(Fault, u64)> {
+        let own =
+            self.canary_outage.as_ref().filter(|(period, _)| is_canary && period.contains(&time));
+        self.fault(time).or(own.map(|(period, fault)| (*fault, period.end)))
+    }
+
+    /// Returns `true` if its visitors ask for `/`, as browsers do.
+    pub(super) fn has_home_page(&self) -> bool {
+        self.asset_count > 0
+    }
+
     /// Adds the requests that begin in a second. Returns `true` if a visitor wants a page.
-    pub(crate) fn add_requests(
+    pub(super) fn add_requests(
         &self,
         time: u64,
         random: &mut Rng,
@@ -187,7 +202,7 @@ impl Site {
 
     fn add_page_view(&self, time: u64, random: &mut Rng, all: &mut Vec<SampledRequest>) {
         let url = (f64::from(self.page_count) * random.f64().powi(3)) as u32;
-        let is_browser = self.asset_count > 0;
+        let is_browser = self.has_home_page();
         let page = VisitRequest {
             client: random.u32(..self.client_count),
             url,
@@ -228,17 +243,19 @@ impl Site {
     ) -> SampledRequest {
         let timeout = random.u64(5..120);
         let is_canary = random.f64() < self.canary_share;
-        let of_canary =
-            self.canary_outage.as_ref().filter(|(period, _)| is_canary && period.contains(&time));
-        let fault = self.fault(time).or(of_canary.map(|(period, fault)| (*fault, period.end)));
-        let (outcome, wait_ms) = match fault {
+        let (outcome, wait_ms) = match self.fault_of_server(time, is_canary) {
             None | Some((Fault::Crash | Fault::CrashLoop | Fault::Unhealthy | Fault::Stop, _)) => {
                 (Outcome::Status(status), wait_ms)
             }
             Some((Fault::PageErrors, _)) if request.is_auxiliary => {
                 (Outcome::Status(status), wait_ms)
             }
-            Some((Fault::Errors | Fault::PageErrors, _)) => (Outcome::Status(500), 5),
+            Some((Fault::ApiErrors, _)) if request.is_auxiliary || request.is_home => {
+                (Outcome::Status(status), wait_ms)
+            }
+            Some((Fault::Errors | Fault::PageErrors | Fault::ApiErrors, _)) => {
+                (Outcome::Status(500), 5)
+            }
             Some((Fault::Refused | Fault::Dependency, _)) => (Outcome::Undelivered, 1),
             Some((Fault::NotFound, _)) => (Outcome::Status(404), 5),
             Some((Fault::Hang, end)) if time + timeout < end => {
