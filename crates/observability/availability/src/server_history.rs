@@ -75,7 +75,7 @@ impl ServerHistory {
             let meanwhile = others.iter().filter(|it| {
                 period.contains(&it.started_ms) && it.class != Class::Weak && !it.is_counterexample
             });
-            error_count >= FAILING_ERRORS_MIN
+            error_count >= ERRORS_OF_EIGHT_MIN
                 && signals.last_failure_ms >= since_ms + persistence_ms
                 && failure_percent(meanwhile.clone()) <= TOLERATED_PERCENT
                 && meanwhile.count() >= SUCCESSES_MIN
@@ -99,7 +99,7 @@ impl ServerHistory {
             });
         }
         if let Some(ServerFailure { successes_min, has_errors }) = &mut self.failure {
-            *has_errors |= error_count > FAILING_ERRORS_MIN;
+            *has_errors |= error_count > ERRORS_OF_EIGHT_MIN;
             let success_count = own.iter().rev().take_while(|it| !it.is_failure()).count();
             let works = success_count >= *successes_min && failure_bits & 1 == 0
                 || *has_errors && failure_bits == 0;
@@ -170,9 +170,10 @@ fn log_likelihood<'a>(samples: impl Iterator<Item = &'a Sample>) -> f64 {
     counts.iter().filter(|count| **count > 0.0).map(|count| count * (count / total).ln()).sum()
 }
 
-/// Of the last eight responses.
+/// Errors among the last eight responses that start a streak.
 const STREAK_ERRORS_MIN: u32 = 3;
-const FAILING_ERRORS_MIN: u32 = 6;
+/// Errors among the last eight responses, in any order, that make a lasting streak a failure.
+const ERRORS_OF_EIGHT_MIN: u32 = 6;
 const SUCCESSES_MIN: usize = 3;
 const FLAKY_SUCCESSES_MIN: usize = 20;
 /// The threshold of the G-test. Equal servers reach it in about three of a million comparisons.

@@ -49,7 +49,7 @@ impl Survivors {
         // Nothing evaluates sites without the API or alerts. A URL that fails everywhere is no cause.
         let keeps_failing = |it: &&Endpoint| {
             let age = it.last_failures.failure().and_then(|failure| failure.time.elapsed().ok());
-            matches!(it.outcomes.trend(), RequestTrend::Failing(FAILURES_MIN..))
+            matches!(it.outcomes.trend(), RequestTrend::Failing(UNFIT_SURVIVOR_FAILURES_MIN..))
                 && age.is_none_or(|age| age < FAILURE_TTL)
         };
         let is_worse = |it| {
@@ -86,8 +86,9 @@ impl Survivors {
     }
 }
 
-/// Failed requests in a row.
-const FAILURES_MIN: u32 = 6;
+/// Recent failed requests in a row that keep a server from taking over from a working one. Unlike
+/// an alert, a drain cannot wait for `alerts.delay`.
+const UNFIT_SURVIVOR_FAILURES_MIN: u32 = 6;
 /// Without visitors, no request shows that a server has recovered.
 const FAILURE_TTL: Duration = Duration::from_secs(30);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);

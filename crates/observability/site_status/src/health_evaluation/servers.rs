@@ -73,7 +73,7 @@ impl HealthEvaluation<'_> {
             let failing = failing.filter(|it| {
                 matches!(
                     it.outcomes.trend(),
-                    RequestTrend::Unreachable | RequestTrend::Failing(STREAK_MIN..)
+                    RequestTrend::Unreachable | RequestTrend::Failing(ALL_ROUTES_FAILURES_MIN..)
                 )
             });
             self.memory.failing_servers.extend(failing.map(|endpoint| endpoint.id));
@@ -219,6 +219,7 @@ fn down(verdict: &Verdict) -> SiteHealth {
     SiteHealth::Down { problem: to_problem(verdict, &[]), since: None }
 }
 
-/// Failed requests in a row that leave a server no working route.
-const STREAK_MIN: u32 = 6;
+/// Failed requests in a row, over all routes, which show that no other route of a server works.
+/// It counts only while visitors show an outage.
+const ALL_ROUTES_FAILURES_MIN: u32 = 6;
 const ROLLOUT_DELAYS: u32 = 3;
