@@ -62,76 +62,104 @@ impl Decision {
     }
 }
 
-pub fn decide(previous: &Decision, signals: Signals) -> Decision {
+pub fn decide(previous: &Decision, mut signals: Signals) -> Decision {
     let now_ms = signals.now_ms;
     let is_relapse = now_ms < previous.relapse_until_ms;
     let check = match weigh_check(&signals) {
         CheckSignal::Retrying if is_relapse => CheckSignal::Failing,
         check => check,
     };
-    let mut next = Decision {
-        check,
-        is_probe_failing: signals.is_unreachable || check == CheckSignal::Failing,
-        ..*previous
-    };
-    let has_probe_recovered = previous.is_probe_failing && !next.is_probe_failing;
-    if has_probe_recovered {
-        next.cutoff_ms = now_ms;
-    }
+    let is_probe_failing = signals.is_unreachable || check == CheckSignal::Failing;
+    let mut next = Decision { check, is_probe_failing, ..*previous };
 
-    let persistence_ms = persistence_ms(signals.delay_ms);
+    // The probe that showed an outage also ends it, with the failed requests that it caused.
+    if previous.is_probe_failing && !is_probe_failing {
+        next.cutoff_ms = now_ms;
+        next.unresolved_ms = None;
+    }
+    signals.samples.retain(|sample| sample.started_ms >= next.cutoff_ms);
     let context = Context {
         now_ms,
-        persistence_ms: if is_relapse { 0 } else { persistence_ms },
+        persistence_ms: if is_relapse { 0 } else { persistence_ms(signals.delay_ms) },
         was_failing: matches!(previous.visitors, VisitorSignal::Failing { .. }),
         has_open_alert: signals.has_open_alert,
-        check_succeeds: signals.check.is_some_and(|history| history.latest == CheckGrade::Success),
+        check_succeeds: signals.check_succeeds(),
     };
-    let mut samples = signals.samples;
-    samples.retain(|sample| sample.started_ms >= next.cutoff_ms);
-    next.visitors = weigh(&samples, &context);
-    let (has_success, visitors_since_ms) = match next.visitors {
-        VisitorSignal::Failing { since_ms, .. } => (false, Some(since_ms)),
-        VisitorSignal::Working | VisitorSignal::Degraded { .. } => (true, None),
-        VisitorSignal::Silent | VisitorSignal::Doubtful { .. } => (false, None),
-    };
+    next.visitors = weigh(&signals.samples, &context);
 
-    let check_since_ms = signals
-        .check
-        .filter(|_| check == CheckSignal::Failing)
-        .map(|history| history.failing_since_ms);
-    let starts = [visitors_since_ms, check_since_ms, signals.is_unreachable.then_some(now_ms)];
-    next.failing_since_ms = starts
-        .into_iter()
-        .flatten()
-        .min()
-        .map(|since_ms| previous.failing_since_ms.unwrap_or(since_ms));
-    if next.failing_since_ms.is_some() && signals.has_open_alert {
-        next.relapse_until_ms = now_ms + persistence_ms;
+    next.update_outage(&signals);
+    next.update_unresolved(now_ms);
+    next.update_baseline(&signals);
+    next.is_in_doubt = next.has_doubt(&signals);
+    next
+}
+
+impl Signals {
+    fn check_succeeds(&self) -> bool {
+        self.check.is_some_and(|history| history.latest == CheckGrade::Success)
+    }
+}
+
+impl Decision {
+    fn visitors_succeed(&self) -> bool {
+        matches!(self.visitors, VisitorSignal::Working | VisitorSignal::Degraded { .. })
     }
 
-    // A check that passed throughout an outage says nothing about its end.
-    let is_outdated =
-        |time_ms: &u64| check == CheckSignal::Passing && now_ms > time_ms + UNRESOLVED_TTL_MS;
-    let unresolved_ms = previous
-        .unresolved_ms
-        .filter(|time_ms| !has_success && !has_probe_recovered && !is_outdated(time_ms));
-    next.unresolved_ms = visitors_since_ms.map(|_| now_ms).or(unresolved_ms);
-    next.knows_baseline |= has_success
-        || context.check_succeeds
-        || next.failing_since_ms.is_some()
-        || signals.check.is_some() && !signals.has_open_alert;
-    // After a restart, failures have not had the time to confirm the open alert.
-    let is_unconfirmed = signals.has_open_alert
-        && next.relapse_until_ms == 0
-        && samples.iter().any(Sample::is_failure)
-        && samples.iter().all(|sample| now_ms < sample.started_ms + 2 * persistence_ms);
-    next.is_in_doubt = next.unresolved_ms.is_some()
-        || is_unconfirmed
-        || check == CheckSignal::Retrying
-        || signals.check.is_some() && !next.knows_baseline
-        || matches!(next.visitors, VisitorSignal::Doubtful { last_failure_ms, .. } if now_ms < last_failure_ms + persistence_ms);
-    next
+    /// An outage starts with its earliest evidence, and keeps that time while any evidence lasts.
+    fn update_outage(&mut self, signals: &Signals) {
+        let by_visitors = match self.visitors {
+            VisitorSignal::Failing { since_ms, .. } => Some(since_ms),
+            _ => None,
+        };
+        let failed_check = signals.check.filter(|_| self.check == CheckSignal::Failing);
+        let by_check = failed_check.map(|history| history.failing_since_ms);
+        let by_connection = signals.is_unreachable.then_some(signals.now_ms);
+        let earliest = [by_visitors, by_check, by_connection].into_iter().flatten().min();
+        self.failing_since_ms = earliest.map(|since_ms| self.failing_since_ms.unwrap_or(since_ms));
+        if self.failing_since_ms.is_some() && signals.has_open_alert {
+            self.relapse_until_ms = signals.now_ms + persistence_ms(signals.delay_ms);
+        }
+    }
+
+    /// A check that passed throughout an outage says nothing about its end. It ends the doubt only
+    /// if no visitor has come for a long time.
+    fn update_unresolved(&mut self, now_ms: u64) {
+        let is_outdated = self.check == CheckSignal::Passing
+            && self.unresolved_ms.is_some_and(|time_ms| now_ms > time_ms + UNRESOLVED_TTL_MS);
+        if matches!(self.visitors, VisitorSignal::Failing { .. }) {
+            self.unresolved_ms = Some(now_ms);
+        } else if self.visitors_succeed() || is_outdated {
+            self.unresolved_ms = None;
+        }
+    }
+
+    /// After a restart with an open alert, a check's 404 may be usual, or may be the outage.
+    fn update_baseline(&mut self, signals: &Signals) {
+        let is_checked_while_healthy = signals.check.is_some() && !signals.has_open_alert;
+        self.knows_baseline |= self.visitors_succeed()
+            || signals.check_succeeds()
+            || self.failing_since_ms.is_some()
+            || is_checked_while_healthy;
+    }
+
+    fn has_doubt(&self, signals: &Signals) -> bool {
+        let Signals { now_ms, samples, .. } = signals;
+        let persistence_ms = persistence_ms(signals.delay_ms);
+        // After a restart, failures have not had the time to confirm the open alert.
+        let is_unconfirmed = signals.has_open_alert
+            && self.relapse_until_ms == 0
+            && samples.iter().any(Sample::is_failure)
+            && samples.iter().all(|sample| *now_ms < sample.started_ms + 2 * persistence_ms);
+        let has_recent_failure = match self.visitors {
+            VisitorSignal::Doubtful { last_failure_ms, .. } => {
+                *now_ms < last_failure_ms + persistence_ms
+            }
+            _ => false,
+        };
+        let is_check_unclear =
+            self.check == CheckSignal::Retrying || signals.check.is_some() && !self.knows_baseline;
+        self.unresolved_ms.is_some() || is_unconfirmed || has_recent_failure || is_check_unclear
+    }
 }
 
 /// Returns how long the failures of visitors must last.
