@@ -65,8 +65,12 @@ fn render(report: &Value, nodes: &[NodeInfo]) -> String {
     };
     let alert_row = |alert: &Value| {
         let sentences = [&alert["cause"], &alert["fix"]].into_iter().filter_map(Value::as_str);
-        let sites = join(&alert["sites"], &alert["siteCount"]);
-        [cell(&alert["state"]), sites, sentences.collect::<Vec<_>>().join(" ")]
+        let mut affected = vec![join(&alert["sites"], &alert["siteCount"])];
+        if !items(&alert["routers"]).is_empty() {
+            affected.retain(|sites| !sites.is_empty());
+            affected.push(format!("router {}", join(&alert["routers"], &alert["routerCount"])));
+        }
+        [cell(&alert["state"]), affected.join("; "), sentences.collect::<Vec<_>>().join(" ")]
     };
     let missing_row = |it: &Value| [cell(&it["node"]), cell(&it["reason"])];
     let missing = &report["missingNodes"];

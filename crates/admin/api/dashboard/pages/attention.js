@@ -56,12 +56,13 @@ function withoutAlerts({ items, total }, alerts) {
 }
 
 function alertRow(alert) {
-  const { sites, siteCount, object, time } = alert;
+  const { sites, siteCount, routers = [], object, time } = alert;
   const title = h(
     "div",
     { class: "alert-title" },
     sites.map((site) => h("a", { href: page(["sites", site]) }, h("b", {}, site))),
     siteCount > sites.length ? `and ${count(siteCount - sites.length)} more` : null,
+    routers.filter((name) => name !== object?.name).map((name) => link("routers", name, "http")),
     object ? link(object.kind, object.name, object.protocol) : null,
     time ? h("time", { class: "below", datetime: time }, moment(new Date(time))) : null,
   );

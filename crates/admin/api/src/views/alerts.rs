@@ -22,6 +22,11 @@ pub(crate) struct AlertView {
     verdict: Arc<Verdict>,
     sites: Vec<String>,
     site_count: usize,
+    /// The first of the affected routers whose rules have no hostname.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    routers: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    router_count: Option<usize>,
     #[serde(flatten, skip_deserializing)]
     nodes: Option<NodeNames>,
 }
@@ -62,6 +67,7 @@ fn merge(mut alerts: Vec<AlertView>, replies: &NodeReplies) -> Vec<AlertView> {
         let position = *positions.entry(key(&alert)).or_insert(alerts.len());
         if position == alerts.len() {
             alert.sites.truncate(SITES_MAX);
+            alert.routers.truncate(SITES_MAX);
             alert.verdict = Arc::new(Arc::unwrap_or_clone(alert.verdict).with_node(node));
             alerts.push(alert);
             nodes.push(Vec::new());
@@ -98,31 +104,47 @@ fn local_alerts(
     let of_cluster = status.state.diagnostics.iter().filter_map(cluster_alerts::verdict);
     problems.extend(of_cluster.chain(others).map(|verdict| (Arc::new(verdict), None)));
     let (mut groups, mut positions) = (Vec::new(), HashMap::new());
-    for (verdict, hostname) in &problems {
+    for (verdict, affected) in &problems {
         let order = verdict.order.as_ref().map(Arc::as_ptr);
         let position =
             *positions.entry((&verdict.cause, &verdict.object, order)).or_insert_with(|| {
-                groups.push((verdict, BTreeSet::new()));
+                groups.push((verdict, BTreeSet::new(), BTreeSet::new()));
                 groups.len() - 1
             });
-        groups[position].1.extend(*hostname);
+        let (_, sites, routers) = &mut groups[position];
+        match *affected {
+            Some(Affected::Site(hostname)) => _ = sites.insert(hostname),
+            Some(Affected::Router(name)) => _ = routers.insert(name),
+            None => {}
+        }
     }
-    groups.retain(|(verdict, sites)| {
+    groups.retain(|(verdict, sites, routers)| {
         query.matches_status(verdict.state.as_str())
             && (query.matches_search(&[&verdict.cause])
-                || sites.iter().any(|it| query.matches_search(&[*it])))
+                || sites.iter().chain(routers).any(|it| query.matches_search(&[*it])))
     });
-    let views = groups.into_iter().map(|(verdict, sites)| AlertView {
+    let first = |names: BTreeSet<&str>| -> Vec<String> {
+        names.into_iter().take(SITES_MAX).map(str::to_owned).collect()
+    };
+    let views = groups.into_iter().map(|(verdict, sites, routers)| AlertView {
         verdict: Arc::clone(verdict),
         site_count: sites.len(),
-        sites: sites.into_iter().take(SITES_MAX).map(str::to_owned).collect(),
+        sites: first(sites),
+        router_count: (!routers.is_empty()).then_some(routers.len()),
+        routers: first(routers),
         nodes: None,
     });
     views.collect()
 }
 
-/// A problem and a hostname that it affects.
-type Problem<'a> = (Arc<Verdict>, Option<&'a str>);
+type Problem<'a> = (Arc<Verdict>, Option<Affected<'a>>);
+
+#[derive(Clone, Copy)]
+enum Affected<'a> {
+    Site(&'a str),
+    /// It belongs to no site, as with a `HostRegexp` rule.
+    Router(&'a str),
+}
 
 fn collect_problems<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     let (mut all, runtime) = (Vec::new(), &status.state.runtime);
@@ -131,7 +153,9 @@ fn collect_problems<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
         let none = router.hostnames.is_empty().then_some(&[][..]);
         for hostname in router.hostnames.chunks(1).chain(none) {
             let found = status.router_verdicts(router, hostname).into_iter().filter(is_alert);
-            all.extend(found.map(|verdict| (verdict, hostname.first().map(String::as_str))));
+            let affected =
+                hostname.first().map_or(Affected::Router(&router.name), |it| Affected::Site(it));
+            all.extend(found.map(|verdict| (verdict, Some(affected))));
         }
     }
     // Mirrors and error page services do not decide a router's status.
@@ -185,7 +209,7 @@ fn drain_notices<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     let mut all = Vec::from_iter(machines.iter().map(|machine| (notice(machine), None)));
     for site in status.index.sites.iter().filter(|_| !machines.is_empty()) {
         let own = status.drained_machines(site).into_iter();
-        all.extend(own.map(|machine| (notice(&machine), Some(&*site.hostname))));
+        all.extend(own.map(|machine| (notice(&machine), Some(Affected::Site(&site.hostname)))));
     }
     all
 }
@@ -209,7 +233,8 @@ fn waf_block_alerts<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
             .with_time(SystemTime::UNIX_EPOCH + Duration::from_millis(latest.last));
         let verdict = Arc::new(verdict.with_object(ObjectKind::Middlewares, name));
         let router = latest.key.router.as_ref().and_then(|name| status.index.router(name));
-        let hostnames = router.into_iter().flat_map(|it| &it.hostnames).map(|it| Some(it.as_str()));
+        let hostnames =
+            router.into_iter().flat_map(|it| &it.hostnames).map(|it| Some(Affected::Site(it)));
         all.extend(hostnames.chain([None]).map(|hostname| (Arc::clone(&verdict), hostname)));
     }
     all
