@@ -123,14 +123,14 @@ fn limit_unsent_bytes(socket: &socket2::Socket) {
     }
 }
 
-/// What follows the TCP handshake with an upstream.
+/// Who sends first after the TCP handshake with an upstream.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectMode {
-    /// The upstream may send first.
-    Unknown,
-    /// Data is sent immediately and carries the handshake's final ACK, which saves a packet and an
-    /// upstream wakeup.
-    Bytes,
+    /// The upstream may send first, so the handshake's final ACK goes out at once.
+    EitherSendsFirst,
+    /// Ferrovia sends at once. Its data carries the handshake's final ACK, which saves a packet and
+    /// an upstream wakeup.
+    ProxySendsFirst,
 }
 
 /// Connects to the first of `addresses` that responds. If no file descriptor is available, waits
@@ -156,7 +156,7 @@ async fn connect_to(address: SocketAddr, mode: ConnectMode) -> io::Result<Dialed
         // An upload would otherwise leave several MiB with an upstream that reads slowly.
         limit_unsent_bytes(&socket2::SockRef::from(&socket));
     }
-    if mode == ConnectMode::Bytes {
+    if mode == ConnectMode::ProxySendsFirst {
         system::defer_handshake_ack(&socket2::SockRef::from(&socket))?;
     }
     let stream = socket
@@ -281,10 +281,12 @@ mod tests {
         let _only = std::net::TcpStream::connect(address).expect("a connection");
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a listener");
         let live = listener.local_addr().expect("an address");
-        let stream = connect(&[address, live], ConnectMode::Unknown).await.expect("a connection");
+        let stream =
+            connect(&[address, live], ConnectMode::EitherSendsFirst).await.expect("a connection");
         assert_eq!(stream.peer_addr().expect("an address"), live);
         drop((listener, stream));
-        let refused = connect(&[live, live], ConnectMode::Bytes).await.expect_err("nobody");
+        let refused =
+            connect(&[live, live], ConnectMode::ProxySendsFirst).await.expect_err("nobody");
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     }
 

@@ -220,12 +220,12 @@ mod tests {
     async fn sweep_enables_keepalives_unless_they_are_disabled() -> io::Result<()> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
         let addresses = [listener.local_addr()?];
-        let mut moved = connect(&addresses, ConnectMode::Unknown).await?;
+        let mut moved = connect(&addresses, ConnectMode::EitherSendsFirst).await?;
         moved.move_to_this_worker()?;
-        let disabled = connect(&addresses, ConnectMode::Unknown).await?;
+        let disabled = connect(&addresses, ConnectMode::EitherSendsFirst).await?;
         disabled.shared().configure_keep_alive(None)?;
         for _ in 0..20 {
-            connect(&addresses, ConnectMode::Unknown).await?;
+            connect(&addresses, ConnectMode::EitherSendsFirst).await?;
         }
         start_keep_alives();
         check(&moved, KEEP_ALIVE_INTERVAL);
@@ -239,7 +239,7 @@ mod tests {
     async fn keepalives_return_to_normal_after_the_last_guard_or_a_move() -> io::Result<()> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
-        let mut stream = connect(&[address], ConnectMode::Unknown).await?;
+        let mut stream = connect(&[address], ConnectMode::EitherSendsFirst).await?;
         let paces = [KeepAlivePace::Fast, KeepAlivePace::Early, KeepAlivePace::Fast];
         for guard in paces.map(|pace| stream.shared().speed_up_keep_alive(pace)) {
             check(&stream, FAST_KEEP_ALIVE_INTERVAL);

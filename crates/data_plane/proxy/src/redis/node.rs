@@ -208,7 +208,7 @@ impl Node {
     async fn connect_socket(&self) -> io::Result<TimedSocket> {
         let addresses: Vec<SocketAddr> =
             tokio::net::lookup_host((self.host.as_str(), self.port)).await?.collect();
-        let stream = net::connect(&addresses, net::ConnectMode::Unknown).await?;
+        let stream = net::connect(&addresses, net::ConnectMode::EitherSendsFirst).await?;
         let socket = match &self.settings.tls {
             None => net::Socket::Dialed(stream),
             Some(config) => {

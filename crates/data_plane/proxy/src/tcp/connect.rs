@@ -307,7 +307,8 @@ async fn connect_server(
     }
     let sends_first =
         origin.has_client_data || transport.proxy_protocol.is_some() || endpoint.is_tls;
-    let mode = if sends_first { ConnectMode::Bytes } else { ConnectMode::Unknown };
+    let mode =
+        if sends_first { ConnectMode::ProxySendsFirst } else { ConnectMode::EitherSendsFirst };
     let mut stream =
         connect_with_timeout(endpoint, Some(origin.addresses), mode, transport.dial_timeout)
             .await?;

@@ -116,7 +116,8 @@ async fn dial(
             .with_detail("the server's machine is drained"));
     }
     let connecting = async {
-        let mut stream = connect_endpoint(&server.endpoint, client, ConnectMode::Unknown).await?;
+        let mut stream =
+            connect_endpoint(&server.endpoint, client, ConnectMode::EitherSendsFirst).await?;
         stream.shared().set_http_endpoint(server.endpoint.id);
         if let Some(proxy) = &server.forward_proxy {
             forward_proxy::open_tunnel(&mut stream, proxy).await?;

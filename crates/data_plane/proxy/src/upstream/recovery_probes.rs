@@ -184,7 +184,7 @@ async fn connect(
     client: Option<ClientAddresses>,
 ) -> Result<DialedStream, ReasonCode> {
     let connecting =
-        connect_with_timeout(endpoint, client, ConnectMode::Unknown, Some(PROBE_TIMEOUT));
+        connect_with_timeout(endpoint, client, ConnectMode::EitherSendsFirst, Some(PROBE_TIMEOUT));
     connecting.await.map_err(|failure| failure.reason)
 }
 
