@@ -71,6 +71,21 @@ fn datagrams_of_any_size_go_both_ways() {
 }
 
 #[test]
+fn burst_that_starts_a_session_arrives_whole_and_in_order() {
+    let (_site, _port, address) = udp_site(&[datagrams("a")], "30s");
+    for client in [(); 5].map(|()| client(address)) {
+        for number in 0..60 {
+            client.send(&[number]).expect("an entry point");
+        }
+        for number in 0..60 {
+            let mut answer = [0; 2];
+            client.recv(&mut answer).expect("an answer");
+            assert_eq!(answer, [b'a', number]);
+        }
+    }
+}
+
+#[test]
 fn sessions_are_sticky_and_balanced_round_robin() {
     let (_site, _port, address) = udp_site(&[datagrams("a"), datagrams("b")], "30s");
     let clients: Vec<UdpSocket> = (0..6).map(|_| client(address)).collect();

@@ -77,6 +77,7 @@ impl UdpListener {
             };
             let datagram = &buffer[..length];
             let existing = self.find_or_evict_session((source, destination, socket.port));
+            let is_ahead_of_session = existing.as_ref().is_some_and(|it| it.is_connecting());
             let session = match existing {
                 Some(session) => session,
                 None if is_accepting => match self.start_session(socket, source, destination) {
@@ -86,6 +87,10 @@ impl UdpListener {
                 None => continue,
             };
             session.send(datagram, self.worker.clock.now());
+            // The rest of a burst waits in the kernel while the session's task opens its socket.
+            if is_ahead_of_session {
+                break;
+            }
         }
         tokio::task::yield_now().await;
         Ok(())

@@ -100,6 +100,11 @@ impl Session {
         self.server_address.get().filter(|_| self.checked_at.replace(now) != now)
     }
 
+    /// Returns `true` until the session has a socket. Meanwhile it buffers only a few datagrams.
+    pub(super) fn is_connecting(&self) -> bool {
+        self.server_socket.borrow().is_none()
+    }
+
     /// Sends a client's datagram to the server. It is dropped if the buffer is full, as usual for
     /// UDP.
     pub(super) fn send(&self, datagram: &[u8], now: Instant) {
