@@ -39,7 +39,8 @@ impl RoundRobin {
                 return Some(index);
             }
         }
-        None
+        // Other workers may have taken every usable turn meanwhile.
+        self.peek(0, is_usable)
     }
 
     /// Returns what [`Self::pick`] would pick after `skip_count` other picks, without advancing.
@@ -125,6 +126,16 @@ mod tests {
             counts[strategy.pick(|index| index != 1).expect("two are up")] += 1;
         }
         assert_eq!(counts, [150, 0, 150]);
+    }
+
+    #[test]
+    fn pick_finds_a_usable_member_whose_turns_other_workers_take() {
+        let strategy = RoundRobin::new(&[1, 1], 0);
+        let picked = strategy.pick(|index| {
+            strategy.pick(|_| true);
+            index == 1
+        });
+        assert_eq!(picked, Some(1));
     }
 
     #[test]
