@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use exchange::{Body, ProxyError, Request, Response};
 
+use crate::http::grpc;
 use crate::upstream::attempt::Attempt;
 use crate::upstream::connect::{connect, may_speak_http2};
 use crate::upstream::http2;
@@ -25,7 +26,9 @@ pub(crate) async fn forward(
     request: &mut Request,
 ) -> Result<Response, ProxyError> {
     let transport = &attempt.balancer.transport;
-    if request.uses_connection_auth || is_pinned_to(attempt.downstream.connection, attempt.server) {
+    if request.uses_connection_auth && !needs_http2(attempt, request)
+        || is_pinned_to(attempt.downstream.connection, attempt.server)
+    {
         return Box::pin(forward_pinned(attempt, request)).await;
     }
     let mut is_replayable = can_replay(request);
@@ -56,6 +59,13 @@ pub(crate) async fn forward(
     }
     // Also boxed, because new connections are rare.
     Box::pin(connect_and_forward(attempt, request)).await
+}
+
+/// Returns `true` for a gRPC call, which a pinned connection cannot carry, because that speaks
+/// HTTP/1.1. Each call has its own credentials.
+#[cold]
+fn needs_http2(attempt: &Attempt<'_>, request: &Request) -> bool {
+    grpc::is_grpc(&request.headers) && may_speak_http2(attempt.server, &attempt.balancer.transport)
 }
 
 #[inline]

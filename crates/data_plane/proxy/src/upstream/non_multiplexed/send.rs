@@ -93,7 +93,10 @@ pub(crate) async fn send_at_once(
             ..loop_detection::loop_error(&attempt.server.endpoint)
         });
     }
-    if head.status == StatusCode::UNAUTHORIZED && has_connection_challenge(&head.headers) {
+    // A server that has chosen HTTP/1.1 can get credentials on a connection that is not yet pinned.
+    if request.uses_connection_auth
+        || head.status == StatusCode::UNAUTHORIZED && has_connection_challenge(&head.headers)
+    {
         lease.pin_owner.replace(PinOwner::for_request(attempt.downstream.connection, request));
     }
     if matches!(head.body_length, BodyLength::Fixed(1..))

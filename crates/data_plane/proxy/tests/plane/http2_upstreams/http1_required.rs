@@ -58,6 +58,24 @@ fn http1_fallback_resends_request_body() {
 }
 
 #[test]
+fn grpc_call_with_negotiate_uses_http2_and_pins_its_http1_fallback() {
+    let server = Server::start();
+    let rig = rig(&server);
+    let fields = "Content-Type: application/grpc\r\nAuthorization: Negotiate abcd\r\n";
+    let call = format!("POST / HTTP/1.1\r\nHost: a\r\n{fields}Content-Length: 0\r\n\r\n");
+    let mut client = rig.client_sending(call);
+    let mut frames = Frames::accept(&server, &[]);
+    let stream = frames.request();
+    frames.reset(stream, HTTP_1_1_REQUIRED);
+    let mut pinned = server.accept();
+    answer(&mut pinned, "own");
+    assert_eq!(client.answer().text(), "own");
+    let mut other = rig.client_sending(get("/"));
+    answer(&mut server.accept(), "other");
+    assert_eq!(other.answer().text(), "other");
+}
+
+#[test]
 fn goaway_also_triggers_http1_fallback() {
     let server = Server::start();
     let rig = rig(&server);
