@@ -4,7 +4,7 @@
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use foldhash::quality::RandomState;
 use util::SetAssociativeTable;
@@ -53,6 +53,30 @@ impl<V> Cache<V> {
 
     /// Number of calls to [`Self::evict_next_set`] that clear the whole cache.
     pub(crate) const SET_COUNT: usize = SETS;
+}
+
+/// The result of a lookup, which expires. Times are in milliseconds since the service started.
+pub(crate) struct Timed<T> {
+    value: T,
+    checked_at_ms: u64,
+    is_refreshing: AtomicBool,
+}
+
+const LOOKUP_TTL_MS: u64 = 1000;
+
+impl<T> Timed<T> {
+    pub(crate) fn new(value: T, checked_at_ms: u64) -> Self {
+        Self { value, checked_at_ms, is_refreshing: AtomicBool::new(false) }
+    }
+
+    /// Returns the value, unless the caller must look it up again. One caller does so halfway
+    /// through its lifetime, so that the others need not wait.
+    pub(crate) fn get_fresh(&self, now_ms: u64) -> Option<&T> {
+        let age = now_ms.saturating_sub(self.checked_at_ms);
+        let is_usable = age < LOOKUP_TTL_MS / 2
+            || age < LOOKUP_TTL_MS && self.is_refreshing.swap(true, Ordering::Relaxed);
+        is_usable.then_some(&self.value)
+    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use exchange::CgiScript;
 use exchange::cgi::script_path_candidates;
 
 pub(crate) use self::cached_file::CachedFile;
-use crate::cache::Cache;
+use crate::cache::{Cache, Timed};
 use crate::hidden::HideRules;
 use crate::listing;
 use crate::lookup_error::{is_absence, is_failure};
@@ -38,7 +38,7 @@ pub(crate) struct FileResolver {
     /// Whether upstreams execute scripts, which are then never served as files.
     has_scripts: bool,
     /// Lookup results by escaped request path.
-    lookup_cache: Cache<CachedLookup>,
+    lookup_cache: Cache<Timed<Resource>>,
     /// Files by root-relative path. Several request paths may resolve to one.
     file_cache: Cache<CachedFile>,
     used_bytes: Arc<AtomicU64>,
@@ -63,13 +63,6 @@ pub(crate) enum LookupOutcome {
     Bare,
     /// The file system failed, or no descriptor was free. The file may exist.
     Failed(io::Error),
-}
-
-/// The cached lookup result for a request path.
-pub(crate) struct CachedLookup {
-    pub(crate) resource: Resource,
-    /// Time of the last lookup, in milliseconds since the service started.
-    pub(crate) checked_at_ms: AtomicU64,
 }
 
 /// The resource that a request path resolves to.
@@ -139,7 +132,7 @@ impl FileResolver {
     }
 
     /// Returns the cached result for a request path.
-    pub(crate) fn cached_lookup(&self, escaped: &str) -> Option<Arc<CachedLookup>> {
+    pub(crate) fn cached_lookup(&self, escaped: &str) -> Option<Arc<Timed<Resource>>> {
         self.lookup_cache.get(escaped)
     }
 
@@ -168,9 +161,7 @@ impl FileResolver {
             LookupOutcome::Script(script) => Some(Resource::Script(Arc::clone(script))),
             _ => None,
         };
-        let known = answer.map(|answer| {
-            Arc::new(CachedLookup { resource: answer, checked_at_ms: AtomicU64::new(now) })
-        });
+        let known = answer.map(|answer| Arc::new(Timed::new(answer, now)));
         let is_worth_it = known.is_some() || self.lookup_cache.get(escaped).is_some();
         if is_worth_it && escaped.len() <= CACHED_PATH_BYTES_MAX {
             self.lookup_cache.set(escaped, known.as_ref());

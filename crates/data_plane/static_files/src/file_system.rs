@@ -5,7 +5,6 @@
 
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -15,7 +14,7 @@ use http::StatusCode;
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::Semaphore;
 
-use crate::cache::Cache;
+use crate::cache::{Cache, Timed};
 use crate::file_lookup::{CACHED_PATH_BYTES_MAX, CachedFile, FileResolver, LookupOutcome};
 use crate::hidden::HideRules;
 use crate::listing;
@@ -24,7 +23,7 @@ use crate::precompressed::AcceptedCodings;
 use crate::protected;
 use crate::response::{error, html_response};
 use crate::root_dir::RootDir;
-use crate::service::{LOOKUP_TTL_MS, THREADS_MAX};
+use crate::service::THREADS_MAX;
 
 /// The caches and lookup threads of one service.
 pub struct FileSystem {
@@ -43,12 +42,6 @@ pub struct FileAccess<'a> {
     file_system: &'a Arc<FileSystem>,
     /// Milliseconds since the service started. With `None`, lookups block and are not cached.
     now_ms: Option<u64>,
-}
-
-struct Timed<T> {
-    value: T,
-    checked_at_ms: u64,
-    is_refreshing: AtomicBool,
 }
 
 impl FileSystem {
@@ -173,14 +166,10 @@ impl FileAccess<'_> {
         self.run_blocking(path, refresh).await
     }
 
-    /// Returns a cached value. One request renews it halfway through its lifetime, so that the
-    /// others need not wait.
+    /// Returns a cached value, unless this request must renew it.
     fn get_fresh<T: Clone>(self, cache: &Cache<Timed<T>>, path: &str) -> Option<T> {
         let (now, entry) = (self.now_ms?, cache.get(path)?);
-        let age = now.saturating_sub(entry.checked_at_ms);
-        let is_usable = age < LOOKUP_TTL_MS / 2
-            || age < LOOKUP_TTL_MS && entry.is_refreshing.swap(true, Ordering::Relaxed);
-        is_usable.then(|| entry.value.clone())
+        entry.get_fresh(now).cloned()
     }
 
     async fn run_blocking<T: Send + 'static>(
@@ -205,10 +194,7 @@ impl FileAccess<'_> {
 
 fn store_in_cache<T>(cache: &Cache<Timed<T>>, path: &str, value: T, now: Option<u64>) {
     if let Some(checked_at_ms) = now.filter(|_| path.len() <= CACHED_PATH_BYTES_MAX) {
-        cache.set(
-            path,
-            Some(&Arc::new(Timed { value, checked_at_ms, is_refreshing: AtomicBool::new(false) })),
-        );
+        cache.set(path, Some(&Arc::new(Timed::new(value, checked_at_ms))));
     }
 }
 

@@ -1,9 +1,9 @@
 //! Static file services.
 //!
 //! Nothing here blocks a worker. Small files are served from memory ([`cache`]). An entry is valid
-//! for one second; then one request revalidates it on a blocking thread ([`file_lookup`]) while the
-//! others continue. Larger files are opened on such a thread and sent by the kernel: [`FileBody`]
-//! reports which bytes can be sent without waiting for the disk.
+//! for one second. Halfway through, one request renews it on a blocking thread ([`file_lookup`])
+//! while the others continue. Larger files are opened on such a thread and sent by the kernel:
+//! [`FileBody`] reports which bytes can be sent without waiting for the disk.
 //!
 //! Start at `service.rs`.
 //!

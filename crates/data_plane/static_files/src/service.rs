@@ -4,7 +4,6 @@
 //! threads.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use config::dynamic::FileServer as Settings;
@@ -18,9 +17,7 @@ use http::header::{HeaderValue, LOCATION};
 use telemetry::ReasonCode;
 use tokio::sync::Semaphore;
 
-use crate::file_lookup::{
-    CachedLookup, FileResolver, LookupOutcome, Resource, SYMLINK_DENIAL_MESSAGE,
-};
+use crate::file_lookup::{FileResolver, LookupOutcome, Resource, SYMLINK_DENIAL_MESSAGE};
 use crate::precompressed::AcceptedCodings;
 use crate::response::{error, html_response};
 
@@ -33,8 +30,6 @@ pub struct FileService {
     lookup_permits: Arc<Semaphore>,
 }
 
-/// TTL of a cached lookup result.
-pub(crate) const LOOKUP_TTL_MS: u64 = 1000;
 pub(crate) const THREADS_MAX: usize = 32;
 
 impl FileService {
@@ -61,26 +56,17 @@ impl FileService {
         now.saturating_duration_since(self.started_at).as_millis() as u64
     }
 
-    /// Responds from the cache. One request per second bypasses it to revalidate the file.
+    /// Responds from the cache, if it has a fresh entry with the content.
     fn serve_from_cache(&self, exchange: &mut Exchange) -> Option<Response> {
         let request = &exchange.request;
         let known = self.resolver.cached_lookup(requested_path(request))?;
-        if let CachedLookup { resource: Resource::File(found), .. } = &*known {
-            found.select_variant(self.accepted_codings(request)).1.content.as_ref()?;
-        }
-        let (now, looked) =
-            (self.elapsed_ms(exchange.started_at), known.checked_at_ms.load(Ordering::Relaxed));
-        let is_due = now >= looked + LOOKUP_TTL_MS;
-        let order = Ordering::Relaxed;
-        if is_due && known.checked_at_ms.compare_exchange(looked, now, order, order).is_ok() {
-            return None;
-        }
-        Some(match &known.resource {
+        match known.get_fresh(self.elapsed_ms(exchange.started_at))? {
             Resource::File(found) => {
-                found.select_variant(self.accepted_codings(request)).1.respond(request, None)
+                let (_, variant) = found.select_variant(self.accepted_codings(request));
+                variant.content.is_some().then(|| variant.respond(request, None))
             }
-            Resource::Script(script) => delegate_to_script(&mut exchange.request, script),
-        })
+            Resource::Script(script) => Some(delegate_to_script(&mut exchange.request, script)),
+        }
     }
 
     fn build_response(

@@ -199,6 +199,19 @@ fn file_cache_expires_after_one_second() {
 }
 
 #[test]
+fn requests_during_a_renewal_get_the_cached_file_only_until_it_expires() {
+    let mut site = Site::new("renewal", |_| {});
+    site.folder.write("a", "one");
+    site.check("/a", 200, "one");
+    let is_cached =
+        |site: &Site| site.service.serve_from_cache(&mut site.exchange("GET", "/a", &[])).is_some();
+    site.now += Duration::from_millis(600);
+    assert_eq!([is_cached(&site), is_cached(&site)], [false, true]);
+    site.now += Duration::from_secs(3600);
+    assert_eq!([is_cached(&site), is_cached(&site)], [false, false]);
+}
+
+#[test]
 fn large_file_is_served_whole_and_as_single_or_multipart_ranges() {
     let site = Site::new("large", |_| {});
     let text = "0123456789".repeat(50_000);
