@@ -237,7 +237,7 @@ impl ChunkedDecoder {
         // Trailers are rare; their list is the only allocation here.
         let mut trailers = HeaderList::new();
         parse_fields(&section, 0, &mut trailers, |name, _| {
-            Ok(if is_forbidden_trailer(name) { FieldAction::No } else { FieldAction::Yes })
+            Ok(if is_forbidden_trailer(name) { FieldAction::Omit } else { FieldAction::Keep })
         })
         .map_err(BodyError::InvalidTrailer)?;
         Ok(ChunkedEvent::End((!trailers.is_empty()).then_some(trailers)))

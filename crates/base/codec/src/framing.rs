@@ -8,12 +8,12 @@ use crate::token_chars::trim_whitespace;
 /// Whether a parsed field stays in the header list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FieldAction {
-    Yes,
+    Keep,
     /// The head represents it separately: framing fields, and a Connection field that only controls
     /// keep-alive.
-    No,
+    Omit,
     /// The request's Host, which is stored separately.
-    AsHost,
+    StoreAsHost,
 }
 
 /// Framing and connection state, collected while a head is parsed.
@@ -44,20 +44,20 @@ impl FramingInfo {
         match name.len() {
             4 if eq_ignore_case(name, b"host") => {
                 self.record_host(value)?;
-                Ok(FieldAction::AsHost)
+                Ok(FieldAction::StoreAsHost)
             }
             6 if eq_ignore_case(name, b"expect") => {
                 self.record_expect(value);
-                Ok(FieldAction::Yes)
+                Ok(FieldAction::Keep)
             }
             10 if eq_ignore_case(name, b"connection") => Ok(self.record_request_connection(value)),
             13 if eq_ignore_case(name, b"authorization") => {
                 self.uses_connection_auth |= is_connection_auth(value);
-                Ok(FieldAction::Yes)
+                Ok(FieldAction::Keep)
             }
             14 if eq_ignore_case(name, b"content-length") => {
                 self.record_content_length(value)?;
-                Ok(FieldAction::No)
+                Ok(FieldAction::Omit)
             }
             _ => self.record_common_field(name, value),
         }
@@ -73,7 +73,7 @@ impl FramingInfo {
         if eq_ignore_case(name, b"content-length") {
             // Kept, because HEAD and 304 responses carry the length of the omitted body.
             self.record_content_length(value)?;
-            return Ok(FieldAction::Yes);
+            return Ok(FieldAction::Keep);
         }
         self.record_common_field(name, value)
     }
@@ -99,13 +99,13 @@ impl FramingInfo {
                     return Err(HeadError::InvalidTransferEncoding);
                 }
                 self.is_chunked = true;
-                return Ok(FieldAction::No);
+                return Ok(FieldAction::Omit);
             }
             18 if eq_ignore_case(name, b"proxy-authenticate") => self.has_hop_fields = true,
             19 if eq_ignore_case(name, b"proxy-authorization") => self.has_hop_fields = true,
             _ => {}
         }
-        Ok(FieldAction::Yes)
+        Ok(FieldAction::Keep)
     }
 
     fn record_content_length(&mut self, value: &[u8]) -> Result<(), HeadError> {
@@ -165,7 +165,7 @@ impl FramingInfo {
             b"keep-alive" => self.connection_keep_alive = true,
             _ => return self.record_connection_options(value),
         }
-        FieldAction::No
+        FieldAction::Omit
     }
 
     /// Keeps the field unless `connection_option` can hold its exact value.
@@ -175,18 +175,18 @@ impl FramingInfo {
         match common_values.find(|it| it.as_bytes() == value) {
             Some(plain) if self.connection_option.is_empty() => {
                 self.connection_option = plain;
-                FieldAction::No
+                FieldAction::Omit
             }
             _ => {
                 self.has_hop_fields = true;
-                FieldAction::Yes
+                FieldAction::Keep
             }
         }
     }
 
     #[inline(never)]
     fn record_connection_options(&mut self, value: &[u8]) -> FieldAction {
-        let mut action = FieldAction::No;
+        let mut action = FieldAction::Omit;
         for option in list_members(value) {
             match option.len() {
                 5 if option.eq_ignore_ascii_case(b"close") => self.connection_close = true,
@@ -195,7 +195,7 @@ impl FramingInfo {
                 }
                 // Any other option names a hop-by-hop field.
                 length => {
-                    action = FieldAction::Yes;
+                    action = FieldAction::Keep;
                     self.has_hop_fields = true;
                     self.connection_upgrade |=
                         length == 7 && option.eq_ignore_ascii_case(b"upgrade");

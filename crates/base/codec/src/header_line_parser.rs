@@ -45,7 +45,7 @@ pub(crate) fn parse_fields(
         let value = trim_whitespace(&after_colon[..line_feed.saturating_sub(1)]);
         position += name_length + 1 + line_feed + 1;
         match accept(name, value)? {
-            FieldAction::Yes => {
+            FieldAction::Keep => {
                 // The `http` crate rejects a token only if it is 64 KiB long.
                 let name = match common_name {
                     Some(name) => name,
@@ -53,11 +53,11 @@ pub(crate) fn parse_fields(
                 };
                 headers.append(name, share_value(section, value)?);
             }
-            FieldAction::AsHost => host = Some(share_value(section, value)?),
-            FieldAction::No if !value.iter().all(|&byte| is_value_byte(byte)) => {
+            FieldAction::StoreAsHost => host = Some(share_value(section, value)?),
+            FieldAction::Omit if !value.iter().all(|&byte| is_value_byte(byte)) => {
                 return Err(value_error(value));
             }
-            FieldAction::No => {}
+            FieldAction::Omit => {}
         }
     }
 }

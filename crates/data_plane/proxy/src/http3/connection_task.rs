@@ -78,7 +78,7 @@ enum GoAwayState {
     /// The first GOAWAY was sent and should have arrived by this time.
     Announced(Instant),
     /// The final GOAWAY was sent.
-    Said,
+    Final,
 }
 
 impl Session {
@@ -247,7 +247,7 @@ impl Session {
 
     /// Returns `true` until the final GOAWAY.
     pub(super) fn accepts_requests(&self) -> bool {
-        self.goaway_state.get() != GoAwayState::Said
+        self.goaway_state.get() != GoAwayState::Final
     }
 
     /// Records that a request's handler is done.
@@ -407,13 +407,13 @@ impl Session {
             GoAwayState::Announced(final_goaway_at) => {
                 if final_goaway_at <= now {
                     self.send_goaway(self.next_request_id.get());
-                    self.goaway_state.set(GoAwayState::Said);
+                    self.goaway_state.set(GoAwayState::Final);
                     self.release_unused_credit();
                 }
                 false
             }
             // CONNECTION_CLOSE would overtake undelivered data. One stream is the control stream.
-            GoAwayState::Said => {
+            GoAwayState::Final => {
                 let is_delivered =
                     self.transport.with_quic(|quic| quic.streams().send_streams() <= 1);
                 is_delivered
@@ -457,7 +457,7 @@ impl Session {
         let goaway_deadline = match self.goaway_state.get() {
             GoAwayState::None => self.open_streams.next_check_at(&self.settings.http, None),
             GoAwayState::Announced(final_goaway_at) => Some(final_goaway_at),
-            GoAwayState::Said => None,
+            GoAwayState::Final => None,
         };
         let head = self.next_head_deadline().map(|(_, end)| end);
         [settings_deadline, goaway_deadline, head, self.receive_window.borrow().stall_check_at]

@@ -77,7 +77,7 @@ pub(crate) struct SocketJob {
 /// Which other sockets may be bound to an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PortSharing {
-    NoMatch,
+    Exclusive,
     /// A draining group of this process on a more specific address.
     Former,
     /// Other processes, as configured with `reusePort`.
@@ -105,14 +105,14 @@ impl SocketGroup {
         sharing: PortSharing,
         steer_packets: fn(&Socket, u32) -> io::Result<()>,
     ) -> io::Result<Self> {
-        if sharing == PortSharing::NoMatch {
+        if sharing == PortSharing::Exclusive {
             // Probe with an exclusive bind. Otherwise another process of the same user would
             // silently share the port and take packets.
             bind(address, false)?;
         }
         // Order matters, because the kernel identifies the sockets by index.
         let count = if system::HAS_PACKET_STEERING { workers.clamp(1, SOCKETS_MAX) } else { 1 };
-        let shares = system::SHARES_PORTS_SAFELY || sharing != PortSharing::NoMatch;
+        let shares = system::SHARES_PORTS_SAFELY || sharing != PortSharing::Exclusive;
         let mut sockets =
             (0..count).map(|_| bind(address, shares)).collect::<io::Result<Vec<_>>>()?;
         // With other processes on the port, indexes change as they come and go. The kernel then
@@ -271,7 +271,7 @@ mod tests {
         let address = free.local_addr().expect("an address");
         drop(free);
         let refuse = |_: &Socket, _| Err(io::ErrorKind::Unsupported.into());
-        let group = SocketGroup::open_with(address, 3, PortSharing::NoMatch, refuse);
+        let group = SocketGroup::open_with(address, 3, PortSharing::Exclusive, refuse);
         assert_eq!(group.expect("a group").sockets.len(), 1);
     }
 
@@ -302,7 +302,7 @@ mod tests {
         }
         let free = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let address = free.local_addr().expect("an address");
-        let open = || SocketGroup::open(address, 3, PortSharing::NoMatch);
+        let open = || SocketGroup::open(address, 3, PortSharing::Exclusive);
         let taken = open().map(|_| ()).expect_err("somebody has it");
         assert_eq!(taken.kind(), io::ErrorKind::AddrInUse);
         drop(free);

@@ -57,7 +57,7 @@ impl GroupRegistry {
                 let sharing = match () {
                     () if entry_point.settings.load().reuse_port => PortSharing::Anybody,
                     () if entries.iter().any(is_narrower) => PortSharing::Former,
-                    () => PortSharing::NoMatch,
+                    () => PortSharing::Exclusive,
                 };
                 SocketGroup::open(address, workers, sharing)?
             }

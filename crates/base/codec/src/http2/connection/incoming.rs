@@ -144,7 +144,7 @@ impl Http2ServerConnection {
             return self.handle_trailers(id, end_stream, fields, out);
         }
         // Ignore streams opened after the final GOAWAY.
-        if self.goaway_state == GoAwayState::Said {
+        if self.goaway_state == GoAwayState::Final {
             return Ok(Http2FrameEvent::Idle);
         }
         self.last_stream_id = id;
@@ -340,7 +340,7 @@ impl Http2ServerConnection {
     /// Rejects frames for idle streams (RFC 9113, 5.1). Streams opened after the final GOAWAY are
     /// not tracked.
     fn check_not_idle(&self, stream: u32) -> Result<(), Http2ErrorCode> {
-        let is_opened = stream <= self.last_stream_id || self.goaway_state == GoAwayState::Said;
+        let is_opened = stream <= self.last_stream_id || self.goaway_state == GoAwayState::Final;
         if is_opened && !stream.is_multiple_of(2) {
             Ok(())
         } else {

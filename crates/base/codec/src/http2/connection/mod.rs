@@ -115,7 +115,7 @@ enum GoAwayState {
     /// The first GOAWAY was sent, but the client may not have seen it yet.
     Announced,
     /// The final GOAWAY, with the last stream ID, was sent.
-    Said,
+    Final,
 }
 
 /// The result of processing a frame.
@@ -303,7 +303,7 @@ impl Http2ServerConnection {
     /// Returns `true` if either side has sent its final GOAWAY and no streams remain.
     #[must_use]
     pub fn is_drained(&self) -> bool {
-        let is_closing = self.goaway_state == GoAwayState::Said || self.has_received_goaway;
+        let is_closing = self.goaway_state == GoAwayState::Final || self.has_received_goaway;
         is_closing && self.streams.is_empty()
     }
 
@@ -319,8 +319,8 @@ impl Http2ServerConnection {
 
     /// Sends the final GOAWAY. In-flight streams continue unless this side closes the connection.
     pub fn send_goaway(&mut self, reason: Http2ErrorCode, out: &mut BytesMut) {
-        if self.goaway_state != GoAwayState::Said || reason != Http2ErrorCode::NoError {
-            self.goaway_state = GoAwayState::Said;
+        if self.goaway_state != GoAwayState::Final || reason != Http2ErrorCode::NoError {
+            self.goaway_state = GoAwayState::Final;
             frame::put_goaway(out, self.last_stream_id, reason);
         }
     }

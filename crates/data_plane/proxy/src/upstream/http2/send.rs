@@ -203,11 +203,11 @@ async fn send_attempt(
             ))
         }
         Ok(received) => Ok(build_response(received, &request.method, slot, upload, deadlines)),
-        Err(AwaitHeadError::Here(failure)) if failure.is_connection_lost() => Err(AttemptError {
+        Err(AwaitHeadError::Local(failure)) if failure.is_connection_lost() => Err(AttemptError {
             is_connection_lost: true,
             ..AttemptError::new(failure, Some(replay_body))
         }),
-        Err(AwaitHeadError::Here(failure)) => Err(AttemptError::new(failure, None)),
+        Err(AwaitHeadError::Local(failure)) => Err(AttemptError::new(failure, None)),
         Err(AwaitHeadError::Stream(error)) => {
             let (mut failure, is_connection_lost) = classify_stream_error(&error, &slot.connection);
             let body = match (replay_body, upload) {
@@ -242,7 +242,7 @@ impl SentOn for StreamSlot {
 /// Why no response head arrived.
 enum AwaitHeadError {
     /// A client error or a timeout.
-    Here(ProxyError),
+    Local(ProxyError),
     Stream(h2::Error),
 }
 
@@ -343,7 +343,7 @@ async fn await_head(
     };
     let mut timer = ResponseTimer::new(attempt, timer, slot);
     let local_error =
-        |reason| Poll::Ready(Err(AwaitHeadError::Here(ProxyError::after_sending(reason))));
+        |reason| Poll::Ready(Err(AwaitHeadError::Local(ProxyError::after_sending(reason))));
     poll_fn(|context| {
         match upload.as_mut().filter(|upload| !upload.is_finished()).map(|o| o.poll(context)) {
             Some(Poll::Pending) => {}
@@ -357,7 +357,7 @@ async fn await_head(
         }
         let is_client_behind = match attempt.downstream.poll_interim_sent(context) {
             Poll::Ready(Ok(())) => false,
-            Poll::Ready(Err(failure)) => return Poll::Ready(Err(AwaitHeadError::Here(failure))),
+            Poll::Ready(Err(failure)) => return Poll::Ready(Err(AwaitHeadError::Local(failure))),
             Poll::Pending => true,
         };
         if !is_client_behind {
@@ -393,7 +393,7 @@ async fn await_head(
             }
         }
         if let Poll::Ready(failure) = timer.poll(context) {
-            return Poll::Ready(Err(AwaitHeadError::Here(failure)));
+            return Poll::Ready(Err(AwaitHeadError::Local(failure)));
         }
         let Some(deadlines) = deadlines else { return Poll::Pending };
         let read_progress = (timer.is_started() && !is_client_behind).then_some(0);
