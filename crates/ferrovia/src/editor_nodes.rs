@@ -7,7 +7,7 @@ use cluster::{Cluster, LegacyEditors, RpcError};
 use editor::{ControlNodes, Editor, PeerError};
 use exchange::LocalFuture;
 use replication::{BoxFuture, ReplicatedStore};
-use revisions::{Repository, Revision};
+use revisions::{EditRevision, Repository};
 use serde_json::Value;
 use tokio::sync::Notify;
 
@@ -88,7 +88,13 @@ impl ControlNodes for EditorNodes {
         Box::pin(self.legacy.watch(move || signal.notify_one()))
     }
 
-    fn has_older_change(&self, revision: &Revision, number: u64, node: &str, file: &str) -> bool {
+    fn has_older_change(
+        &self,
+        revision: &EditRevision,
+        number: u64,
+        node: &str,
+        file: &str,
+    ) -> bool {
         LegacyEditors::is_imported(revision, number, node, file)
     }
 }

@@ -9,7 +9,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use replication::ReplicatedStore;
 use serde::{Deserialize, Serialize};
 
-use crate::revision::Revision;
+use crate::revision::EditRevision;
 
 /// The stored texts, and new ones that are not written yet.
 #[derive(Clone)]
@@ -52,12 +52,15 @@ impl Blobs {
         self.read(hash, DEPTH_MAX, &mut BTreeSet::new())
     }
 
-    pub(crate) fn revision(&self, id: &str) -> Result<Revision, Missing> {
+    pub(crate) fn revision(&self, id: &str) -> Result<EditRevision, Missing> {
         if id.is_empty() {
-            return Ok(Revision::default());
+            return Ok(EditRevision::default());
         }
         let revision = serde_json::from_str(&self.text(id)?);
-        Ok(Revision { id: id.to_owned(), ..revision.map_err(|_| Missing(vec![id.to_owned()]))? })
+        Ok(EditRevision {
+            id: id.to_owned(),
+            ..revision.map_err(|_| Missing(vec![id.to_owned()]))?
+        })
     }
 
     /// Returns the hashes of the blobs that make up these texts, as far as this node knows them.

@@ -1,9 +1,10 @@
 //! The cluster's history of edited configuration files: a chain of revisions with one head.
 //!
-//! A [`Revision`] names its parent and the text of each file by SHA-256. An edit stores what is new,
-//! and then swaps the head record, so it is atomic without a transaction. With `cluster.store`, that
-//! swap is the engine's compare-and-swap. Without it, nodes that cannot reach each other leave
-//! several heads. Any node then replays the edits of one onto the other, and all get the same result.
+//! An [`EditRevision`] names its parent and the text of each file by SHA-256. An edit stores what
+//! is new, and then swaps the head record, so it is atomic without a transaction. With
+//! `cluster.store`, that swap is the engine's compare-and-swap. Without it, nodes that cannot reach
+//! each other leave several heads. Any node then replays the edits of one onto the other, and all
+//! get the same result.
 //!
 //! The crate reads no file and no clock, so `crates/clustering/replication/tests/simulation/` runs
 //! it under seeded faults. The editor writes the head to each node's files.
@@ -40,5 +41,5 @@ pub use self::pending::{LOG_LENGTH_MAX, PendingEdits};
 pub use self::references::{object_path, written_references};
 pub use self::repository::{Draft, Head, Repository, StorePolicy};
 pub use self::revision::{
-    Change, Edit, EditRef, FileState, Lineage, LostEdit, Revision, VersionVector,
+    Change, Edit, EditRef, EditRevision, FileLineage, FileState, LostEdit, VersionVector,
 };

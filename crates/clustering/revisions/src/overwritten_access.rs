@@ -14,7 +14,7 @@ use crate::pending::LOG_LENGTH_MAX;
 use crate::rebase::LISTED_OBJECTS_MAX;
 use crate::references::{decode, list_objects, object_path};
 use crate::repository::Repository;
-use crate::revision::{EditRef, LostEdit, Revision};
+use crate::revision::{EditRef, EditRevision, LostEdit};
 
 impl Repository {
     /// Compares the head's version of `file` with `active`, the configuration of each provider after
@@ -72,7 +72,7 @@ impl Repository {
     /// no longer stored count as one.
     fn edits_since_deployment(
         &self,
-        head: &Arc<Revision>,
+        head: &Arc<EditRevision>,
         file: &str,
     ) -> Vec<(EditRef, [String; 2])> {
         let mut edits = Vec::new();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::blobs::{Blobs, blob_key};
 use crate::repository::Repository;
-use crate::revision::{FileState, Revision};
+use crate::revision::{EditRevision, FileState};
 
 /// The edits that lead from this node's version of a file to the head's.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub struct PendingEdits {
 
 impl PendingEdits {
     pub fn new(
-        log: &[Arc<Revision>],
+        log: &[Arc<EditRevision>],
         (name, state): (&String, &FileState),
         checked_out: Option<&FileState>,
     ) -> Self {
@@ -64,7 +64,7 @@ impl Repository {
     /// That includes a merge that a later one has replaced, which the head's log lacks.
     pub fn is_intermediate_text(
         &self,
-        head: &Revision,
+        head: &EditRevision,
         (name, hash): (&str, &str),
         checked_out: Option<&FileState>,
     ) -> bool {

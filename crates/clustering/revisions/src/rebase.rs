@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::blobs::{Blobs, Missing};
 use crate::merge::{Objects, changed_objects, merge};
 use crate::reference_check::{Conflict, ReferenceCheck};
-use crate::revision::{Edit, EditRef, FileState, LostEdit, Revision};
+use crate::revision::{Edit, EditRef, EditRevision, FileState, LostEdit};
 
 pub(crate) struct RevisionBuilder<'a> {
     blobs: &'a mut Blobs,
-    revision: Revision,
+    revision: EditRevision,
     /// The names of the objects in each file that has concurrent edits.
     concurrent_files: BTreeMap<String, BTreeSet<String>>,
     /// Set while a fork is merged.
@@ -19,9 +19,9 @@ pub(crate) struct RevisionBuilder<'a> {
 /// Returns the revision that has the edits of both. Every node computes the same one.
 pub(crate) fn merge_forks(
     blobs: &mut Blobs,
-    trunk: &Revision,
-    fork: &Revision,
-) -> Result<Revision, Missing> {
+    trunk: &EditRevision,
+    fork: &EditRevision,
+) -> Result<EditRevision, Missing> {
     let (mut edits, mut ancestor) = (Vec::new(), fork.clone());
     while !trunk.seen.includes(&ancestor.seen) {
         edits.extend(ancestor.edits.into_iter().rev());
@@ -45,8 +45,9 @@ pub(crate) fn merge_forks(
 }
 
 impl<'a> RevisionBuilder<'a> {
-    pub(crate) fn new(blobs: &'a mut Blobs, parent: &Revision) -> Self {
-        let revision = Revision { parent: parent.id.clone(), edits: Vec::new(), ..parent.clone() };
+    pub(crate) fn new(blobs: &'a mut Blobs, parent: &EditRevision) -> Self {
+        let revision =
+            EditRevision { parent: parent.id.clone(), edits: Vec::new(), ..parent.clone() };
         Self { blobs, revision, concurrent_files: BTreeMap::new(), references: None }
     }
 
@@ -86,7 +87,7 @@ impl<'a> RevisionBuilder<'a> {
     }
 
     /// Gives up a fork whose edits are no longer stored, and lists the last one of each file as lost.
-    pub(crate) fn abandon(&mut self, fork: &Revision) {
+    pub(crate) fn abandon(&mut self, fork: &EditRevision) {
         for (file, state) in &fork.files {
             if !self.revision.seen.contains(&state.edit) {
                 let lost = self.describe_loss(&state.edit, (file.clone(), BTreeSet::new()));
@@ -96,7 +97,7 @@ impl<'a> RevisionBuilder<'a> {
         self.revision.seen.extend(&fork.seen);
     }
 
-    pub(crate) fn finish(self, is_ordered_by_store: bool) -> Revision {
+    pub(crate) fn finish(self, is_ordered_by_store: bool) -> EditRevision {
         let mut revision = self.revision;
         revision.lost.drain(..revision.lost.len().saturating_sub(LOST_EDITS_MAX));
         if is_ordered_by_store {

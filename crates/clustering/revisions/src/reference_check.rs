@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::blobs::{Blobs, Missing};
 use crate::references::{ObjectId, decode, list_objects, object_path, references};
-use crate::revision::{Edit, FileState, Revision};
+use crate::revision::{Edit, EditRevision, FileState};
 
 /// A file, and the objects that both sides depend on.
 pub(crate) type Conflict = (String, BTreeSet<String>);
@@ -34,7 +34,7 @@ struct FileIndex {
 type Reference = (ObjectId, ObjectId);
 
 impl ReferenceCheck {
-    pub(crate) fn new(trunk: &Revision, fork: &Revision, edits: &[Edit]) -> Self {
+    pub(crate) fn new(trunk: &EditRevision, fork: &EditRevision, edits: &[Edit]) -> Self {
         let mut files: BTreeMap<_, _> = fork.files.iter().map(name_and_hash).collect();
         // The author also has the deployed texts that only the trunk has edited.
         for (file, FileState { lineage, .. }) in &trunk.files {

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::blobs::{Blobs, Missing, blob_key};
 use crate::rebase::{RevisionBuilder, merge_forks};
-use crate::revision::{Change, Edit, EditRef, Lineage, Revision};
+use crate::revision::{Change, Edit, EditRef, EditRevision, FileLineage};
 
 /// One node's access to the chain. The caller runs one [`Self::sync`] or [`Self::commit`] at a time.
 pub struct Repository {
@@ -23,7 +23,7 @@ pub struct Repository {
 /// The latest revision whose files this node has.
 #[derive(Clone, Default)]
 pub struct Head {
-    pub revision: Arc<Revision>,
+    pub revision: Arc<EditRevision>,
     /// The IDs of the revisions that cannot be merged yet, because a part has not arrived.
     pub incomplete: BTreeSet<String>,
     /// The IDs that `revision` supersedes, and its own.
@@ -52,7 +52,7 @@ impl Draft {
         let base = self.parent.revision.files.get(file);
         let lineage = match base {
             Some(base) if base.hash == before => base.lineage.clone(),
-            _ => Lineage {
+            _ => FileLineage {
                 generation: base.map_or(0, |base| base.lineage.generation.saturating_add(1)),
                 origin: before.clone(),
             },
@@ -82,9 +82,13 @@ impl Repository {
     }
 
     /// Returns a revision and its ancestors, as far as they are stored.
-    pub fn log(&self, latest: &Arc<Revision>) -> impl Iterator<Item = Arc<Revision>> + use<> {
+    pub fn log(
+        &self,
+        latest: &Arc<EditRevision>,
+    ) -> impl Iterator<Item = Arc<EditRevision>> + use<> {
         let blobs = Blobs::new(&self.store);
-        let parent = move |child: &Arc<Revision>| blobs.revision(&child.parent).ok().map(Arc::new);
+        let parent =
+            move |child: &Arc<EditRevision>| blobs.revision(&child.parent).ok().map(Arc::new);
         std::iter::successors(Some(Arc::clone(latest)), parent).take_while(|it| !it.id.is_empty())
     }
 
@@ -253,7 +257,7 @@ impl Repository {
     }
 
     /// Reads a revision, if the texts of its files are here too.
-    fn load(&self, id: &str) -> Result<Revision, Missing> {
+    fn load(&self, id: &str) -> Result<EditRevision, Missing> {
         let blobs = Blobs::new(&self.store);
         let revision = blobs.revision(id)?;
         let known = self.head().revision;
@@ -262,7 +266,11 @@ impl Repository {
     }
 
     /// Returns a stored revision that has the edits of both.
-    async fn join(&self, trunk: &Arc<Revision>, fork: &Arc<Revision>) -> Option<Arc<Revision>> {
+    async fn join(
+        &self,
+        trunk: &Arc<EditRevision>,
+        fork: &Arc<EditRevision>,
+    ) -> Option<Arc<EditRevision>> {
         for (one, other) in [(trunk, fork), (fork, trunk)] {
             if one.seen.includes(&other.seen) {
                 return Some(Arc::clone(one));
@@ -278,8 +286,8 @@ impl Repository {
     async fn write_blobs(
         &self,
         blobs: &Blobs,
-        parent: &Revision,
-        revision: &Revision,
+        parent: &EditRevision,
+        revision: &EditRevision,
         in_engine: bool,
     ) -> Result<(), WriteError> {
         let texts = revision.texts_not_in(parent).chain(revision.edit_texts());

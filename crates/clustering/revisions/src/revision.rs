@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The state of all edited files. The default is the state before the first edit.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Revision {
+pub struct EditRevision {
     #[serde(skip)]
     pub id: String,
     pub parent: String,
@@ -59,7 +59,7 @@ pub struct Change {
     pub base: Option<String>,
     pub before: String,
     pub after: String,
-    pub lineage: Lineage,
+    pub lineage: FileLineage,
     /// Further texts that nodes may overwrite. They are not stored.
     pub replaces: Vec<String>,
 }
@@ -67,7 +67,7 @@ pub struct Change {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FileState {
     pub hash: String,
-    pub lineage: Lineage,
+    pub lineage: FileLineage,
     /// The last edit of the file.
     pub edit: EditRef,
 }
@@ -75,7 +75,7 @@ pub struct FileState {
 /// An unbroken series of edits to a file. An edit on top of a change by hand starts a new one, so
 /// that one node's stale file does not overwrite the others'.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Lineage {
+pub struct FileLineage {
     pub generation: u64,
     /// The text before the first edit.
     pub origin: String,
@@ -96,7 +96,7 @@ pub struct LostEdit {
     pub is_resolved: bool,
 }
 
-impl Revision {
+impl EditRevision {
     pub fn has_lost(&self, id: &str) -> bool {
         self.lost.iter().any(|lost| lost.edit.id == id)
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
-use revisions::{Edit, FileState, Lineage};
+use revisions::{Edit, FileLineage, FileState};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -26,7 +26,7 @@ use crate::records::await_writes;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Agreement {
     /// The lineage that it starts.
-    lineage: Lineage,
+    lineage: FileLineage,
     pub(super) hash: String,
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
-use revisions::{FileState, Head, LOG_LENGTH_MAX, PendingEdits, Revision};
+use revisions::{EditRevision, FileState, Head, LOG_LENGTH_MAX, PendingEdits};
 use serde_json::json;
 use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};
@@ -128,7 +128,7 @@ impl Editor {
     pub(super) fn write_files(
         &self,
         cluster: &ClusterState,
-        revision: &Revision,
+        revision: &EditRevision,
         replacements: &[FileReplacement],
     ) -> Result<(), EditorError> {
         if replacements.is_empty() {
@@ -188,7 +188,7 @@ impl ClusterState {
         &self,
         head: &Head,
         files: &[(&String, &FileState)],
-    ) -> Vec<Arc<Revision>> {
+    ) -> Vec<Arc<EditRevision>> {
         let mut log = Vec::new();
         for revision in self.repository.log(&head.revision).take(LOG_LENGTH_MAX) {
             let checkout = lock(&self.checkout);
@@ -205,7 +205,7 @@ impl ClusterState {
     fn prepare_incoming(
         &self,
         head: &Head,
-        log: &[Arc<Revision>],
+        log: &[Arc<EditRevision>],
         (name, state): (&String, &FileState),
         missing: MissingFiles,
         settings: &Settings,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use config::static_config::Editor as Settings;
 use control::ControlPlaneState;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use revisions::{FileState, Revision};
+use revisions::{EditRevision, FileState};
 use serde::{Deserialize, Serialize};
 
 use super::status::HoldReason;
@@ -38,7 +38,7 @@ impl AppliedFile {
         self.hash.as_deref() == Some(hash)
     }
 
-    pub(super) fn is_ahead_of(&self, head: &Revision) -> bool {
+    pub(super) fn is_ahead_of(&self, head: &EditRevision) -> bool {
         self.version.as_ref().is_some_and(|version| !head.seen.contains(&version.edit))
     }
 }
@@ -50,7 +50,7 @@ pub(super) const APPLIED_FILES_PATH: &str = "applied/";
 
 impl ClusterState {
     /// Returns the files that had the head's text, and no longer have it.
-    pub(super) fn modified_files(&self, head: &Revision, settings: &Settings) -> Vec<String> {
+    pub(super) fn modified_files(&self, head: &EditRevision, settings: &Settings) -> Vec<String> {
         let checks_all = self.has_local_changes.swap(false, Ordering::SeqCst);
         let known = self.status.borrow().modified_files.clone();
         let files = head.files.iter().filter(|(name, state)| {
@@ -119,7 +119,7 @@ impl Editor {
     pub(super) fn find_replaced_edits<'a>(
         &self,
         cluster: &ClusterState,
-        head: &Revision,
+        head: &EditRevision,
         incoming: impl Iterator<Item = &'a FileReplacement>,
     ) -> Vec<String> {
         // A starting node replays the edits first.

@@ -26,7 +26,7 @@ use config::static_config::{Editor as Settings, StaticConfiguration};
 use futures_util::future::LocalBoxFuture;
 use replication::kinds::EDITOR_PREFIX;
 use replication::{BoxFuture, ReplicatedStore};
-use revisions::{FileState, GarbageCollector, Repository, Revision, StorePolicy};
+use revisions::{EditRevision, FileState, GarbageCollector, Repository, StorePolicy};
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
@@ -69,7 +69,13 @@ pub trait ControlNodes: Send + Sync {
     fn watch_older_nodes<'a>(&'a self, signal: &'a Notify) -> BoxFuture<'a, ()>;
 
     /// Returns `true` if a revision has such a node's change to a file.
-    fn has_older_change(&self, revision: &Revision, number: u64, node: &str, file: &str) -> bool;
+    fn has_older_change(
+        &self,
+        revision: &EditRevision,
+        number: u64,
+        node: &str,
+        file: &str,
+    ) -> bool;
 }
 
 /// Why a control node did not respond to the editor.

@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use replication::ReplicatedStore;
 use replication::items::{decode_items, replace_items};
 use revisions::{
-    Change, Draft, Edit, EditRef, FileState, LOG_LENGTH_MAX, PendingEdits, Repository, Revision,
-    StorePolicy, VersionVector, sha256_hex,
+    Change, Draft, Edit, EditRef, EditRevision, FileState, LOG_LENGTH_MAX, PendingEdits,
+    Repository, StorePolicy, VersionVector, sha256_hex,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -101,12 +101,15 @@ fn list_versions(store: &ReplicatedStore) -> BTreeMap<String, Vec<FileVersion>> 
 }
 
 /// Returns the winning version of the older nodes, unless the head has it.
-fn find_unimported<'a>(versions: &'a [FileVersion], head: &Revision) -> Option<&'a FileVersion> {
+fn find_unimported<'a>(
+    versions: &'a [FileVersion],
+    head: &EditRevision,
+) -> Option<&'a FileVersion> {
     versions.iter().rfind(|it| it.seen.is_none()).filter(|it| !head.seen.contains(&it.reference()))
 }
 
 /// Returns `true` if an export of the head may replace these versions.
-fn is_superseded(versions: &[FileVersion], head: &Revision) -> bool {
+fn is_superseded(versions: &[FileVersion], head: &EditRevision) -> bool {
     let mut exports = versions.iter().filter_map(|it| it.seen.as_ref());
     find_unimported(versions, head).is_none() && exports.all(|seen| head.seen.includes(seen))
 }
@@ -117,7 +120,7 @@ impl LegacyEditors {
     }
 
     /// Returns `true` if a revision has an older node's change to a file.
-    pub fn is_imported(revision: &Revision, number: u64, node: &str, file: &str) -> bool {
+    pub fn is_imported(revision: &EditRevision, number: u64, node: &str, file: &str) -> bool {
         revision.seen.contains(&reference("", number, node, file))
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, join, join_all, select};
 use replication::WriteError;
-use revisions::{Edit, GarbageCollector, Repository, Revision, StorePolicy};
+use revisions::{Edit, EditRevision, GarbageCollector, Repository, StorePolicy};
 use tokio::time::sleep;
 
 use crate::block_on;
@@ -192,7 +192,7 @@ async fn start_all(world: &World) -> Vec<Repository> {
     stores.into_iter().map(Repository::new).collect()
 }
 
-async fn converge(repositories: &[Repository]) -> Arc<Revision> {
+async fn converge(repositories: &[Repository]) -> Arc<EditRevision> {
     for _ in 0..8 {
         join_all(repositories.iter().map(Repository::sync)).await;
         sleep(Duration::from_secs(1)).await;
