@@ -84,7 +84,7 @@ impl DirectoryStore {
         key::validate(key)?;
         let path = self.path(key);
         let found = match read(&path)? {
-            Content::Damaged => read_or_quarantine(&path, &Revision::lock(&self.root)?)?,
+            Content::Damaged => read_or_quarantine(&path, &WriteLock::acquire(&self.root)?)?,
             Content::Absent => None,
             Content::Whole(stored) => Some(stored),
         };
@@ -115,12 +115,12 @@ impl DirectoryStore {
         let path = self.path(key);
         debug_assert!(cfg!(test) || self.is_reserved(&path), "list {key} in storage::data_dir");
         create_directories(path.parent().unwrap_or(&self.root))?;
-        let mut revision = Revision::lock(&self.root)?;
-        let before = read_or_quarantine(&path, &revision)?.map(|stored| stored.version);
+        let mut lock = WriteLock::acquire(&self.root)?;
+        let before = read_or_quarantine(&path, &lock)?.map(|stored| stored.version);
         condition.check(key, before)?;
-        let version = revision.next_version(before);
+        let version = lock.next_version(before);
         write_atomic(&path, &ObjectFile { format: FORMAT_VERSION, version, value })?;
-        revision.store(version).map_err(io_error_at(&self.root))?;
+        lock.store(version).map_err(io_error_at(&self.root))?;
         Ok(version)
     }
 
@@ -130,14 +130,14 @@ impl DirectoryStore {
         if matches!(read(&path)?, Content::Absent) {
             return condition.check(key, None);
         }
-        let mut revision = Revision::lock(&self.root)?;
-        let before = read_or_quarantine(&path, &revision)?.map(|stored| stored.version);
+        let mut lock = WriteLock::acquire(&self.root)?;
+        let before = read_or_quarantine(&path, &lock)?.map(|stored| stored.version);
         condition.check(key, before)?;
         if before.is_some() {
             fs::remove_file(&path).map_err(io_error_at(&path))?;
             sync_directory(path.parent().unwrap_or(&self.root))?;
-            let version = revision.next_version(before);
-            revision.store(version).map_err(io_error_at(&self.root))?;
+            let version = lock.next_version(before);
+            lock.store(version).map_err(io_error_at(&self.root))?;
         }
         Ok(())
     }
@@ -287,7 +287,7 @@ fn read(path: &Path) -> Result<Content, StoreError> {
 }
 
 /// Reads a file under the write lock. If it is still corrupt, it is renamed instead of deleted.
-fn read_or_quarantine(path: &Path, _lock: &Revision) -> Result<Option<ObjectFile>, StoreError> {
+fn read_or_quarantine(path: &Path, _lock: &WriteLock) -> Result<Option<ObjectFile>, StoreError> {
     match read(path)? {
         Content::Absent => return Ok(None),
         Content::Whole(stored) => return Ok(Some(stored)),
@@ -326,14 +326,14 @@ fn create_directories(directory: &Path) -> Result<(), StoreError> {
 }
 
 /// The directory's write lock, and the last assigned version.
-struct Revision {
+struct WriteLock {
     file: File,
     last_version: u64,
 }
 
-impl Revision {
+impl WriteLock {
     /// Takes the lock, waiting for other processes.
-    fn lock(root: &Path) -> Result<Self, StoreError> {
+    fn acquire(root: &Path) -> Result<Self, StoreError> {
         let path = root.join(REVISION_FILE);
         let lock = || {
             let mut file = open_lock_file(&path)?;
