@@ -46,21 +46,32 @@ impl Revision {
 
     /// Returns a descendant of two unrelated revisions, in which `other` only adds objects and
     /// access control. The control nodes of `other` then count as new.
+    ///
+    /// Nodes that still have either revision will [`merge`](Self::merge) it with the result. Each
+    /// entry must win that merge, although the versions of unrelated chains are not comparable.
     pub(super) fn graft(&self, other: &Self) -> Self {
         let number = self.header.number.max(other.header.number) + 1;
         let mut grafted = Header { number, ..other.header.clone() };
         grafted.origins.values_mut().for_each(|it| *it = number);
         let header = self.header.merge(&grafted);
         let changes = self.differences(other).filter_map(|(key, ours, theirs)| {
+            // The only value of ours that theirs replaces: a graft must not open a protected site.
             if let Some((ours, theirs)) = ours.zip(theirs).filter(|it| adds_protection(it.0, it.1))
             {
                 return Some((Arc::clone(key), Some(supersede(ours, theirs, &header))));
             }
             let kept = match (ours, theirs) {
+                // Ours already wins a merge with theirs, so it needs no new version.
                 (Some(ours), Some(theirs)) if rank(ours) > rank(theirs) => return None,
+                // Ours is above their horizon, so a merge takes it for an entry that they missed.
                 (Some(ours), None) if ours.lineage.revision > other.header.horizon => return None,
+                // These could lose a merge as they are, so they are written again:
+                // - ours, if theirs outranks it;
+                // - ours at or below their horizon, where a missing entry counts as deleted;
+                // - theirs, if we have none: it may be at or below our horizon.
                 _ => ours.or(theirs)?,
             };
+            // The version outranks theirs, and the revision is above both horizons.
             let lineage = Lineage {
                 version: theirs.unwrap_or(kept).lineage.version.max(header.horizon) + 1,
                 revision: number,
