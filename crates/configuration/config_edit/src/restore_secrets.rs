@@ -147,11 +147,14 @@ impl<'a> Restorer<'a> {
         let old =
             self.secrets.as_ref().map(|it| group_masked_scalars(&it.root, self.options, Some(it)));
         let old = old.unwrap_or_default();
+        let items = self.secrets.as_ref().map(|it| ItemOrigins::find(&self.root, it, self.options));
+        let items = items.unwrap_or_default();
         let mut origins: HashMap<Source, &MaskedScalar<'_>> = HashMap::new();
         for (key, group) in &group_masked_scalars(&self.root, self.options, None) {
             let known = old.get(key).map(Vec::as_slice).unwrap_or_default();
             for masked in group {
                 let origin = find_original(masked, group.len(), known)
+                    .filter(|origin| items.may_continue(&masked.path, &origin.path))
                     .ok_or_else(|| unclear(masked.source_position))?;
                 // Every alias of an anchor must have had this very secret.
                 if origins
@@ -281,6 +284,52 @@ fn find_original<'k, 'n>(
     let has_same_items = same_path.list_lengths == masked.list_lengths
         && matches!(masked.path.last(), Some(KeyPathSegment::Name(_)));
     (count == candidates.len() || has_same_items).then_some(same_path)
+}
+
+/// For each list item of the new text, the old items that it resembles: those with which it shares
+/// a value that no other old item shows, such as an `id`.
+#[derive(Default)]
+struct ItemOrigins(HashMap<ItemPath, HashSet<ItemPath>>);
+
+type ItemPath = Vec<KeyPathSegment>;
+
+impl ItemOrigins {
+    fn find<'n>(new: &'n ConfigTreeNode, old: &'n Secrets, options: &OptionTree) -> Self {
+        // By option and value. `None` if several items show the value.
+        let mut owners: HashMap<(Vec<String>, &'n str), Option<ItemPath>> = HashMap::new();
+        visit_scalars(&old.root, options, &mut |scalar| {
+            let Some(item) = outermost_item(scalar.path) else { return };
+            let secret = old.scalars.get(&scalar.source_position);
+            let shown = secret.map_or(scalar.text, |secret| secret.mask.as_str());
+            let entry = owners.entry((key_names(scalar.path), shown));
+            let owner = entry.or_insert_with(|| Some(item.to_vec()));
+            if owner.as_deref() != Some(item) {
+                *owner = None;
+            }
+        });
+        let mut origins = Self::default();
+        visit_scalars(new, options, &mut |scalar| {
+            if let Some(item) = outermost_item(scalar.path)
+                && let Some(Some(owner)) = owners.get(&(key_names(scalar.path), scalar.text))
+            {
+                origins.0.entry(item.to_vec()).or_default().insert(owner.clone());
+            }
+        });
+        origins
+    }
+
+    /// Returns `false` if the item around `new` resembles only other items than that around `old`.
+    /// It has moved then, and would get another item's secret.
+    fn may_continue(&self, new: &[KeyPathSegment], old: &[KeyPathSegment]) -> bool {
+        let resembled = outermost_item(new).and_then(|item| self.0.get(item));
+        resembled.zip(outermost_item(old)).is_none_or(|(items, old)| items.contains(old))
+    }
+}
+
+/// Returns a path up to and including its first list index.
+fn outermost_item(path: &[KeyPathSegment]) -> Option<&[KeyPathSegment]> {
+    let index = path.iter().position(|it| matches!(it, KeyPathSegment::Index(_)))?;
+    Some(&path[..=index])
 }
 
 /// Quotes each bare `***`, which YAML would read as an alias.

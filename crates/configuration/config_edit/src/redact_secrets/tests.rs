@@ -124,6 +124,23 @@ fn secret_of_a_removed_list_item_is_not_restored_into_the_next_item() {
 }
 
 #[test]
+fn moved_list_item_does_not_get_the_secret_of_another() {
+    let keys = |[one, other]: [(&str, &str); 2]| {
+        let item = |(id, key): (&str, &str)| format!("{{id: {id}, key: {key}}}");
+        middleware(&format!("hmac: {{keys: [{}, {}]}}", item(one), item(other)))
+    };
+    let old = keys([("a", "one"), ("b", "two")]);
+    let restore =
+        |new| restore_all_secrets(&keys(new), &old, "a", FileFormat::Yaml, &DYNAMIC_SCHEMA);
+    let mask = "'***'";
+    assert!(restore([("b", mask), ("c", "three")]).is_err());
+    assert!(restore([("c", "three"), ("a", mask)]).is_err());
+    assert!(restore([("b", mask), ("a", mask)]).is_err());
+    assert_eq!(restore([("c", "three"), ("b", mask)]), Ok(keys([("c", "three"), ("b", "two")])));
+    assert_eq!(restore([("x", mask), ("b", mask)]), Ok(keys([("x", "one"), ("b", "two")])));
+}
+
+#[test]
 fn edit_cannot_expose_secret_by_renaming_its_header() {
     let old = middleware("oidc: {headers: [{name: Authorization, value: s3cret}]}");
     let check = |new: &str| check_still_redacted(new, &old, "a", FileFormat::Yaml, &DYNAMIC_SCHEMA);
