@@ -105,6 +105,23 @@ pub(crate) struct ChangedFile {
     pub(crate) hunks: Vec<Hunk>,
 }
 
+impl ChangedFile {
+    /// Returns `text` without this change. `lines` is the diff of its entry.
+    pub(crate) fn revert(&self, text: &str, lines: &str) -> Option<String> {
+        // Context alone cannot tell similar objects apart, so it is the second choice.
+        self.revert_unmodified(text, lines).or_else(|| diff::revert_hunks(text, &self.hunks))
+    }
+
+    /// Returns the version before this change, if `text` is the version after it.
+    fn revert_unmodified(&self, text: &str, lines: &str) -> Option<String> {
+        let file = &self.file;
+        let (_, lines) = lines.split_once(&format!("--- {file}\n+++ {file}\n"))?;
+        let reverted = diff::revert_at_recorded_positions(text, &self.hunks, lines)?;
+        let has_hash = |text: &str, hash: &str| sha256_hex(text.as_bytes()) == hash;
+        (has_hash(text, &self.after) && has_hash(&reverted, &self.before)).then_some(reverted)
+    }
+}
+
 impl EditHistory {
     pub(crate) fn new(
         store: DirectoryStore,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use config::static_config::Editor as Settings;
 use config_edit::FoldedText;
-use revisions::diff;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -33,12 +32,12 @@ impl Editor {
 
     /// Folds a large file, unless the undo needs folded lines to find its place.
     fn fold_for_undo(&self, entry: &HistoryEntry, file: &str, text: &str) -> Option<FoldedText> {
-        let ChangedFile { paths, hunks, .. } = entry.files.iter().find(|it| it.file == file)?;
+        let changed = entry.files.iter().find(|it| it.file == file)?;
         // Such a path is `.http.routers.NAME.rule`.
-        let names = paths.iter().filter_map(|path| path.split('.').nth(3));
+        let names = changed.paths.iter().filter_map(|path| path.split('.').nth(3));
         let folded = self.fold_around(file, text, &names.map(str::to_ascii_lowercase).collect())?;
-        let reverted = folded.unfold(&diff::revert_hunks(folded.text(), hunks)?)?;
-        (reverted == diff::revert_hunks(text, hunks)?).then_some(folded)
+        let reverted = folded.unfold(&changed.revert(folded.text(), &entry.lines)?)?;
+        (reverted == changed.revert(text, &entry.lines)?).then_some(folded)
     }
 
     pub(crate) fn undo_change(
@@ -82,8 +81,8 @@ pub(crate) fn draft_undo(
     let mut drafts = FileDrafts::default();
     let mut created = Vec::new();
     // An owner's choice also lists the files that only other nodes had to change.
-    let changed = entry.files.iter().filter(|it| it.before != it.after);
-    for ChangedFile { file, before, paths, hunks, .. } in changed {
+    for changed in entry.files.iter().filter(|it| it.before != it.after) {
+        let ChangedFile { file, before, paths, hunks, .. } = changed;
         let since = || {
             EditorError::undo_conflict(format!(
                 "the same lines of {file:?} were modified after change {}",
@@ -95,7 +94,7 @@ pub(crate) fn draft_undo(
         }
         drafts.replace_content(file, &config_dir, fold, |text| {
             let today = text;
-            let text = diff::revert_hunks(today, hunks).ok_or_else(since)?;
+            let text = changed.revert(today, &entry.lines).ok_or_else(since)?;
             // The same lines may now appear elsewhere in the file.
             if !changed_paths(file, today, &text).is_subset(paths) {
                 return Err(since());

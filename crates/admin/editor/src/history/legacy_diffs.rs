@@ -6,8 +6,6 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};
 
-use revisions::diff;
-
 use super::{ChangedFile, HistoryEntry, redacted_diff};
 use crate::config_dir::sha256_hex;
 
@@ -60,15 +58,10 @@ impl FileVersions {
         }
     }
 
-    /// Adds the version before a change. A wrong result has a hash that no entry refers to.
-    fn add_previous_version(
-        &mut self,
-        ChangedFile { file, after, hunks, .. }: &ChangedFile,
-        lines: &str,
-    ) {
-        if let Some(text) = self.contents_by_hash.get(after)
-            && let Some((_, lines)) = lines.split_once(&format!("--- {file}\n+++ {file}\n"))
-            && let Some(before) = diff::revert_at_recorded_positions(text, hunks, lines)
+    /// Adds the version before a change.
+    fn add_previous_version(&mut self, file: &ChangedFile, lines: &str) {
+        if let Some(text) = self.contents_by_hash.get(&file.after)
+            && let Some(before) = file.revert_unmodified(text, lines)
         {
             self.add(before);
         }
@@ -91,6 +84,8 @@ const BYTES_MAX: usize = 32 << 20;
 
 #[cfg(test)]
 mod tests {
+    use revisions::diff;
+
     use super::*;
     use crate::drafts::changed_paths;
 

@@ -5,6 +5,8 @@ use config::dynamic::Configuration;
 use config::parse::{FileFormat, parse};
 use config_edit::{KeyPathSegment, ValueEdit, edit};
 
+use super::{ChangedFile, redacted_diff};
+use crate::config_dir::sha256_hex;
 use crate::drafts::changed_paths;
 use revisions::diff::*;
 
@@ -70,6 +72,26 @@ fn revert_fails_if_the_hunk_is_modified_or_ambiguous() {
     assert_eq!(revert_hunks(&format!("# top\n{new}"), &change), Some(format!("# top\n{OLD}")));
     // Two places look alike.
     assert_eq!(revert_hunks(&new.repeat(2), &change), None);
+}
+
+#[test]
+fn change_to_one_of_several_similar_objects_is_reverted() {
+    let object = |name: &str, value: u32| {
+        format!("{name}:\n  a: 1\n  b: 1\n  c: 1\n  d: {value}\n  e: 1\n  f: 1\n  g: 1\n")
+    };
+    let [old, new] = [1, 2].map(|value| object("one", value) + &object("other", 2));
+    let changed = ChangedFile {
+        file: "a.yml".to_owned(),
+        before: sha256_hex(old.as_bytes()),
+        after: sha256_hex(new.as_bytes()),
+        paths: changed_paths("a.yml", &old, &new),
+        hunks: compute_hunks(&old, &new),
+    };
+    assert_eq!(revert_hunks(&new, &changed.hunks), None, "the context is ambiguous");
+    let lines = redacted_diff("a.yml", &old, &new);
+    assert_eq!(changed.revert(&new, &lines), Some(old));
+    // The recorded position says nothing about a file that has changed since.
+    assert_eq!(changed.revert(&format!("# top\n{new}"), &lines), None);
 }
 
 /// A hundred random edits are taken back in a random order: each as it was, or not at all.
