@@ -1,5 +1,7 @@
 //! Line-based diffs and their reversal.
 
+use std::collections::HashMap;
+
 use serde::{Deserialize, Serialize};
 
 /// A run of lines and its replacement.
@@ -140,6 +142,10 @@ fn split_lines(text: &str) -> Vec<&str> {
 type Difference = (usize, usize, usize, usize);
 
 fn diff_lines(old: &[&str], new: &[&str]) -> Vec<Difference> {
+    diff_with_limit(old, new, LCS_CELLS_MAX)
+}
+
+fn diff_with_limit(old: &[&str], new: &[&str], cells_max: usize) -> Vec<Difference> {
     let first = old.iter().zip(new).take_while(|(old, new)| old == new).count();
     let (old, new) = (&old[first..], &new[first..]);
     let last = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
@@ -147,8 +153,18 @@ fn diff_lines(old: &[&str], new: &[&str]) -> Vec<Difference> {
     if old.is_empty() && new.is_empty() {
         return Vec::new();
     }
-    if old.len().saturating_mul(new.len()) > LCS_CELLS_MAX {
-        return vec![(first, first, old.len(), new.len())];
+    if old.len().saturating_mul(new.len()) > cells_max {
+        let anchor = if cells_max > 0 { find_anchor(old, new) } else { None };
+        let Some((at, new_at)) = anchor else { return vec![(first, first, old.len(), new.len())] };
+        // The parts share the limit, which also bounds the depth of the recursion.
+        let diff_part = |old: &[&str], new: &[&str], start: usize, new_start: usize| {
+            let found = diff_with_limit(old, new, cells_max / 2).into_iter();
+            found.map(|it| (start + it.0, new_start + it.1, it.2, it.3)).collect::<Vec<_>>()
+        };
+        let head = diff_part(&old[..at], &new[..new_at], first, first);
+        let tail =
+            diff_part(&old[at + 1..], &new[new_at + 1..], first + at + 1, first + new_at + 1);
+        return [head, tail].concat();
     }
     // Longest common subsequence lengths for all suffixes.
     let width = new.len() + 1;
@@ -189,8 +205,21 @@ fn diff_lines(old: &[&str], new: &[&str]) -> Vec<Difference> {
     found
 }
 
+/// Returns both positions of the most central line that each version has exactly once.
+fn find_anchor<'a>(old: &[&'a str], new: &[&'a str]) -> Option<(usize, usize)> {
+    let [in_old, in_new] = [old, new].map(|lines| {
+        let mut positions: HashMap<&str, Option<usize>> = HashMap::new();
+        for (at, line) in lines.iter().copied().enumerate() {
+            positions.entry(line).and_modify(|it| *it = None).or_insert(Some(at));
+        }
+        positions
+    });
+    let anchors = old.iter().filter_map(|line| (*in_old.get(line)?).zip(*in_new.get(line)?));
+    anchors.min_by_key(|(at, _)| at.abs_diff(old.len() / 2))
+}
+
 const CONTEXT_LINES: usize = 3;
-/// Allows 2,000 by 2,000 lines. Larger inputs become a single hunk.
+/// Allows 2,000 by 2,000 lines. Larger inputs are split, or else become a single hunk.
 const LCS_CELLS_MAX: usize = 4_000_000;
 /// Maximum line comparisons per undo. Many identical lines would take quadratic time.
 const COMPARISONS_MAX: usize = 100_000_000;

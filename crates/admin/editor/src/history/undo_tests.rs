@@ -34,6 +34,26 @@ fn undo_restores_the_exact_text_of_files_with_many_identical_lines() {
 }
 
 #[test]
+fn distant_changes_in_a_long_file_stay_separate_hunks() {
+    let mut random = fastrand::Rng::with_seed(2);
+    let old: Vec<String> =
+        (0..9000).map(|at| format!("{}\n", if at % 3 == 0 { at } else { 1 })).collect();
+    for _ in 0..10 {
+        let mut new = old.clone();
+        for start in [8000, 5000, 2500, 0] {
+            let at = start + random.usize(..500);
+            new.splice(at..at + random.usize(..3), vec!["new\n".to_owned(); random.usize(1..3)]);
+        }
+        let (before, after) = (old.concat(), new.concat());
+        let diff = format_unified("f", (&before, &after), (&old, &new));
+        assert!(diff.lines().count() < 60, "{} lines", diff.lines().count());
+        let diff = diff.strip_prefix("--- f\n+++ f\n").expect("a header");
+        let hunks = compute_hunks(&before, &after);
+        assert_eq!(revert_at_recorded_positions(&after, &hunks, diff), Some(before));
+    }
+}
+
+#[test]
 fn changes_are_formatted_as_a_unified_diff() {
     let new = OLD.replace("b:\n  x: 1\n", "b:\n  x: 3\n  z: 4\n");
     let lines = |text: &str| text.split_inclusive('\n').map(str::to_owned).collect::<Vec<_>>();
