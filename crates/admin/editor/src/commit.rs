@@ -15,7 +15,7 @@ use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};
 
 use crate::config_dir::{FileReplacement, not_read_error, sha256_hex};
-use crate::drafts::{IfMatchHashes, precondition_error, redact_content};
+use crate::drafts::{IfMatchHashes, decode_content, precondition_error, redact_content};
 use crate::edit_response::{build_response, findings_to_json};
 use crate::error::{Durability, EditorError};
 use crate::history::HistoryEntry;
@@ -121,15 +121,30 @@ impl Editor {
         if author.hosts.is_some() && !report.api_exposing_routers.is_empty() {
             return Err(host_scope::scope_error("publish the API"));
         }
-        // A rollback and a choice between versions restore what was active, and must not fail.
+        // A rollback and a choice between versions restore what was active, with any gaps.
         if author.name.is_some() && author.discarded_contents.is_none() {
             let gaps = report.findings.iter_mut().filter(|it| it.code == "unprotected-path");
             gaps.for_each(|it| it.severity = Severity::Error);
         }
-        match report.findings.iter().any(Diagnostic::is_error) {
+        let adds_errors = report.findings.iter().any(Diagnostic::is_error);
+        match adds_errors && !self.may_restore_errors(replacements, author) {
             true => Err(EditorError::validation_failed(findings_to_json(&report.findings))),
             false => Ok(Some(ValidChange { report, authored, new_upstreams })),
         }
+    }
+
+    /// Returns `true` for the automatic rollback of the latest change. Its errors are those that
+    /// the change has fixed, and they must not keep the author locked out.
+    fn may_restore_errors(&self, replacements: &[FileReplacement], author: &Author<'_>) -> bool {
+        let Some(entry) = author.reverted_entry.filter(|_| author.name.is_none()) else {
+            return false;
+        };
+        let entries = self.history.list().unwrap_or_default();
+        let is_latest = entries.first().is_some_and(|it| it.lookup_id() == entry.lookup_id());
+        // A text that does not parse would leave the change active.
+        let parses =
+            |it: &FileReplacement| decode_content(&it.target.name, &it.new_content, None).is_some();
+        is_latest && replacements.iter().all(parses)
     }
 
     /// Returns the scope of an author who is limited by `hosts`.

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{COMPANY, HASH, SHOP, Stage, call_as, role_settings};
+use super::{COMPANY, HASH, SHOP, Stage, call_as, eventually, role_settings};
 
 /// Expects whether the owner has to confirm other middlewares on the dashboard's router.
 #[track_caller]
@@ -39,6 +39,21 @@ fn new_or_lost_login_needs_a_confirmation() {
 #[test]
 fn guards_that_the_caller_is_known_to_pass_need_no_confirmation() {
     check(json!(["local", "renamed", "kims"]), false);
+}
+
+#[test]
+fn lockout_is_rolled_back_although_its_edit_has_fixed_an_error() {
+    let broken = "http:\n  routers:\n    typo:\n      rule: Host(`typo`)\n      service: missing\n";
+    let company = COMPANY.replace("HASH", HASH);
+    let stage = Stage::start(role_settings(), &[("r.yml", &company), ("typo.yml", broken)]);
+    let before = stage.files();
+    let changes = json!([
+        {"path": ["http", "routers", "typo", "service"], "value": "noop@internal"},
+        {"path": ["http", "routers", "api", "rule"], "value": "Host(`elsewhere`)"},
+    ]);
+    let (_, response) = call_as(&stage, "ann", "POST apply", &json!({"changes": changes}));
+    assert!(response["keepBefore"].is_string(), "{response}");
+    eventually("the change is rolled back", || stage.files() == before);
 }
 
 #[test]
