@@ -378,9 +378,14 @@ impl AccountStore {
                     .ok_or_else(|| EditorError::unauthenticated("the session is no longer valid"))?
                     .require_role(Role::Owner)?;
             }
+            // With the token or a login middleware, the caller needs no account.
+            let is_first_user = users.is_empty();
             change(users)?;
             match users.values().any(|account| account.role == Role::Owner) {
                 true => Ok(()),
+                false if is_first_user => {
+                    Err(EditorError::bad_request("the first user must be an owner"))
+                }
                 false => {
                     Err(EditorError::bad_request("the last owner cannot be removed or demoted"))
                 }

@@ -47,6 +47,14 @@ fn session_gets_401_after_its_user_is_recreated_or_its_password_changes() {
 }
 
 #[test]
+fn first_user_must_be_an_owner() {
+    let stage = Stage::with_token(&[("r.yml", SHOP)]);
+    let viewer = json!({"name": "tom", "password": PASSWORD, "role": "viewer"});
+    let (status, answer) = stage.call("POST users", TOKEN, &viewer);
+    assert_eq!((status, &answer["message"]), (400, &json!("the first user must be an owner")));
+}
+
+#[test]
 fn a_concurrent_call_of_the_demoted_user_does_not_undo_the_demotion() {
     let stage = start();
     let api = stage.0.api();
