@@ -102,6 +102,29 @@ fn user_keeps_their_last_host_unless_all_hosts_are_chosen() {
 }
 
 #[test]
+fn added_users_and_new_passwords_are_saved_with_the_other_edits() {
+    let routes = ROUTES.replace("['kim:x']", "['kim:x', 'lee:old', 'max:kept'], realm: a");
+    let Some(mut desk) = start(&routes) else { return };
+    desk.clear_option("middlewares/staff", "basicAuth.users");
+    for name in ["lee", "ned", "oli"] {
+        desk.fill("Username", name);
+        desk.fill("Password", "correct horse");
+        desk.press("Add user");
+        desk.browser.wait_for(&format!(
+            "[...document.querySelectorAll('.texts input')]
+                .some((one) => one.value.startsWith('{name}:$2'))"
+        ));
+    }
+    desk.fill("Realm", "office");
+    desk.save_object();
+    let file = desk.file("r.yml");
+    for text in ["lee:$2", "max:kept", "ned:$2", "oli:$2", "office"] {
+        assert!(file.contains(text), "{text}: {file}");
+    }
+    assert!(!file.contains("kim:x") && !file.contains("lee:old"), "{file}");
+}
+
+#[test]
 fn snippet_for_another_provider_needs_the_same_confirmation() {
     let builder =
         ferrovia().routes(SHOP).settings(json!({"providers": {"rest": {"insecure": true}}}));

@@ -9,7 +9,7 @@ import { optionLabel } from "./option-labels.js";
  * Makes the form. `value` is what is written; `prefix` the object's place among the `options`, such
  * as `http.routers.<name>`; `always` are options that are shown also if they are not written; `lists`
  * has the proposals for references, `own` is a field that the caller has made. `changes` gives
- * `{ path, value }` and `{ path, remove }`.
+ * `{ path, value }` and `{ path, remove }`. `rowAt` gives the field of an option.
  */
 export function form({ value, prefix, options, always, lists, changed, own }) {
   const find = (path) => options.get(`${prefix}${generic(path)}`.toLowerCase());
@@ -31,6 +31,7 @@ export function form({ value, prefix, options, always, lists, changed, own }) {
     body.append(row.node);
     return row;
   };
+  const rowAt = (path) => rows.find((one) => same(one.path, path));
   const missing = always.filter((path) => !has(path));
   const places = [...always, ...written.map(({ path }) => path).filter((path) => !isAlways(path))];
   function isAlways(path) {
@@ -51,7 +52,7 @@ export function form({ value, prefix, options, always, lists, changed, own }) {
     if (!known) return void name.setCustomValidity(name.value ? "Unknown option." : "");
     name.setCustomValidity("");
     name.value = "";
-    const row = rows.find((one) => same(one.path, path)) ?? add(path, undefined);
+    const row = rowAt(path) ?? add(path, undefined);
     row.focus();
     // A section is there as soon as it is chosen.
     changed();
@@ -85,7 +86,7 @@ export function form({ value, prefix, options, always, lists, changed, own }) {
         ]
       : null,
   );
-  return { node, changes: () => changesOf(value, rows, own?.changes()) };
+  return { node, rowAt, changes: () => changesOf(value, rows, own?.changes()) };
 }
 
 /** The values that are written: single ones, and lists and maps of texts as a whole. */
@@ -184,6 +185,7 @@ function fieldOf({ path, label, old, option, lists, changed }) {
       node: h("fieldset", { class: "field" }, h("legend", {}, label), several.node, small(hint)),
       now: several.now,
       focus: several.focus,
+      setItem: several.setItem,
     });
   }
   const isBoolean = type === "boolean" || typeof old === "boolean";
@@ -289,7 +291,15 @@ function texts(label, values, list, changed, example) {
       .filter(Boolean);
     return found.length ? found : undefined;
   };
-  return { node, now, focus: () => controls().at(-1).focus() };
+  /** Writes a value in place of the texts that match, or else at the end. */
+  const setItem = (matches, value) => {
+    const old = controls().filter((one) => matches(one.value.trim()));
+    for (const one of old) one.value = "";
+    const control = old[0] ?? controls().at(-1);
+    control.value = value;
+    control.dispatchEvent(new Event("input"));
+  };
+  return { node, now, setItem, focus: () => controls().at(-1).focus() };
 }
 
 /** What is different, in an order in which places in lists do not move before their turn. */

@@ -143,7 +143,7 @@ function changeable(known) {
       "div",
       { class: "column" },
       fields.node,
-      users(known, (user) => outcome.update([...changes(), user])),
+      users(fields.rowAt(["basicAuth", "users"]), signal),
       h(
         "p",
         { class: "muted" },
@@ -199,9 +199,8 @@ export function https(value, person, changed) {
 }
 
 /** Adds somebody to a list of users, whose password only the hash is kept of. */
-function users({ value, protocol, kind, id, file, signal }, add) {
-  const list = member(member(value, "basicAuth"), "users");
-  if (kind !== "middlewares" || !Array.isArray(list)) return null;
+function users(row, signal) {
+  if (!Array.isArray(row?.old)) return null;
   const name = input("user");
   const password = input("password", { type: "password", autocomplete: "new-password" });
   const trouble = h("p", { class: "bad", role: "alert" });
@@ -210,9 +209,7 @@ function users({ value, protocol, kind, id, file, signal }, add) {
     try {
       const wish = { name: name.value.trim(), password: password.value };
       const { user } = await call(["hash"], wish, signal);
-      const at = list.findIndex((one) => String(one).startsWith(`${wish.name}:`));
-      const place = [protocol, kind, id.replace(/@file$/, ""), "basicAuth", "users"];
-      add({ file, path: [...place, at < 0 ? list.length : at], value: user });
+      row.setItem((one) => one.startsWith(`${wish.name}:`), user);
     } catch (problem) {
       put(trouble, sentence(problem.message));
     }
