@@ -328,6 +328,30 @@ fn edit_that_breaks_the_current_dashboard_url_is_confirmed_from_another_url() {
 }
 
 #[test]
+fn deleted_router_leaves_the_objects_that_others_use_indirectly() {
+    let routes = "\
+http:
+  routers:
+    r: {rule: Path(`/r`), service: blue, middlewares: [shared, private]}
+    other: {rule: Path(`/other`), service: split, middlewares: [all]}
+  middlewares:
+    shared: {addPrefix: {prefix: /a}}
+    private: {addPrefix: {prefix: /b}}
+    all: {chain: {middlewares: [shared]}}
+  services:
+    blue: {answer: {status: 200}}
+    split: {weighted: {services: [{name: blue}]}}
+";
+    let Some(mut desk) = Desk::start(json!({}), routes) else { return };
+    desk.begin();
+    desk.open("editor/http/routers/r%40file");
+    desk.press("Delete…");
+    desk.browser.wait_for_text("Also delete these objects");
+    let offered = "[...document.querySelectorAll('.sheet .check')].map((one) => one.textContent)";
+    assert_eq!(desk.browser.evaluate(offered), json!(["Middleware private"]));
+}
+
+#[test]
 fn yaml_anchor_edit_opens_the_text_editor_at_its_line() {
     let file = SHOP
         .replace("      service: s\n", "      service: &s s\n")

@@ -245,11 +245,20 @@ async function onlyUsedBy({ protocol, kind, id, object, signal }) {
     names
       .filter(([, name]) => name.endsWith("@file"))
       .map(async ([what, name]) => {
-        const { usedBy = [] } = await get([protocol, what, name], {}, signal).catch(() => ({}));
+        const usedBy = await routersUsing(protocol, what, name, signal).catch(() => []);
         return usedBy.length && usedBy.every((one) => going.includes(one)) ? [what, name] : null;
       }),
   );
   return [...(isThere ? [["routers", follower]] : []), ...found.filter(Boolean)];
+}
+
+/** Only the status of an HTTP object counts uses through chains and other services. */
+async function routersUsing(protocol, kind, name, signal) {
+  const [object] =
+    protocol === "http"
+      ? await get(["status", kind], { name }, signal)
+      : [await get([protocol, kind, name], {}, signal)];
+  return object?.usedBy ?? [];
 }
 
 function removal({ signal, person, protocol, kind, id, file, base, rest, back }) {
