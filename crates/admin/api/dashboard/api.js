@@ -38,6 +38,12 @@ export const connection = new (class extends EventTarget {
   }
 })();
 
+/** The milliseconds by which Ferrovia's clock is ahead of the browser's. */
+let clockOffset = 0;
+
+/** Returns the milliseconds until a time that the API has named, by Ferrovia's clock. */
+export const timeUntil = (time) => Date.parse(time) - Date.now() - clockOffset;
+
 /** The endpoints that merge the data of all nodes. */
 const MERGED = ["requests", "traffic", "sites", "alerts", "status", "diagnostics"];
 
@@ -104,6 +110,7 @@ async function ask(url, options, signal) {
       headers: { ...tokenHeaders(), ...options.headers },
       signal: AbortSignal.any(signals),
     });
+    clockOffset = Date.parse(response.headers.get("date")) - Date.now() || 0;
     text = await response.text();
   } catch (error) {
     if (signal?.aborted) throw error;

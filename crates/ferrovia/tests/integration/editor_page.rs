@@ -328,6 +328,18 @@ fn edit_that_breaks_the_current_dashboard_url_is_confirmed_from_another_url() {
 }
 
 #[test]
+fn lockout_can_be_confirmed_in_a_browser_whose_clock_is_ahead() {
+    let Some(mut desk) = Desk::start(json!({"confirm": "1h"}), OWN_WAY) else { return };
+    close_own_way(&mut desk);
+    desk.open("editor/history");
+    desk.browser.evaluate("{ const now = Date.now; Date.now = () => now() + 7_200_000; true }");
+    desk.log_in();
+    desk.browser.wait_for_text("Awaiting confirmation");
+    desk.press("Confirm change");
+    desk.browser.wait_for_text("Change confirmed.");
+}
+
+#[test]
 fn deleted_router_leaves_the_objects_that_others_use_indirectly() {
     let routes = "\
 http:

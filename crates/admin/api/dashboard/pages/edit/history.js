@@ -1,6 +1,6 @@
 // Who changed what, and the way back.
 
-import { keep } from "../../api.js";
+import { keep, timeUntil } from "../../api.js";
 import { collection, h, put, write } from "../../dom.js";
 import { moment } from "../../format.js";
 import { failure, nothing, page } from "../../parts.js";
@@ -86,7 +86,7 @@ function row(entry, person, changed) {
     h("div", { class: "buttons" }, state, hold, person.role === "viewer" ? null : back),
   );
   const update = ({ keepBefore, isUndone, lost }) => {
-    const isOpen = !lost && keepBefore && new Date(keepBefore) > Date.now();
+    const isOpen = !lost && keepBefore && timeUntil(keepBefore) > 0;
     hold.hidden = !isOpen;
     write(state, isUndone ? "Reverted" : isOpen ? "Awaiting confirmation" : "");
     loss.hidden = !lost;

@@ -1,5 +1,6 @@
 // A change that closes the way of whoever made it goes back by itself, unless somebody keeps it.
 
+import { timeUntil } from "../../api.js";
 import { h, put, write } from "../../dom.js";
 import { duration } from "../../format.js";
 import { ask, call } from "./calls.js";
@@ -13,7 +14,6 @@ const TAKING_BACK_MS = 1500;
 export function countDown({ id, number, keepBefore }) {
   clearInterval(timer);
   if (!place.isConnected) document.querySelector("#main").before(place);
-  const end = new Date(keepBefore);
   const left = h("b", { role: "timer" });
   const trouble = h("span", {});
   const keep = async () => {
@@ -32,7 +32,7 @@ export function countDown({ id, number, keepBefore }) {
     }
   };
   const tick = () => {
-    const rest = end - Date.now();
+    const rest = timeUntil(keepBefore);
     write(left, duration(rest));
     if (rest > -TAKING_BACK_MS) return;
     finish("The change was not confirmed and has been rolled back.");
@@ -70,7 +70,7 @@ function finish(text) {
 /** Looks for a change that waits to be kept, after the page was loaded again. */
 export async function look(signal) {
   const [latest] = (await ask(["history"], {}, signal)).filter(
-    ({ keepBefore }) => keepBefore && new Date(keepBefore) > Date.now(),
+    ({ keepBefore }) => keepBefore && timeUntil(keepBefore) > 0,
   );
   if (latest && place.hidden) countDown(latest);
 }
