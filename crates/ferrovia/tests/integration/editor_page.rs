@@ -364,6 +364,16 @@ http:
 }
 
 #[test]
+fn router_page_shows_a_failover_that_lacks_its_fallback() {
+    let routes = SHOP.replace("service: s\n", "service: f\n") + "    f: {failover: {service: s}}\n";
+    let Some(mut desk) = Desk::start(json!({}), &routes) else { return };
+    desk.begin();
+    desk.open("http/routers/r%40file");
+    desk.browser.wait_for_text("http://127.0.0.1:1");
+    assert_eq!(desk.browser.take_page_errors(), Vec::<String>::new());
+}
+
+#[test]
 fn yaml_anchor_edit_opens_the_text_editor_at_its_line() {
     let file = SHOP
         .replace("      service: s\n", "      service: &s s\n")

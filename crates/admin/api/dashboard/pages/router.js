@@ -232,7 +232,10 @@ async function branch(protocol, id, role, signal, depth) {
 }
 
 /** The services that a service names, and what each is to it. */
-export function childrenOf({ weighted, highestRandomWeight, mirroring, failover, files, nginx }) {
+export const childrenOf = (service) => childOptions(service).filter(([name]) => name);
+
+/** An invalid service may lack a name, such as the `fallback` of a failover. */
+function childOptions({ weighted, highestRandomWeight, mirroring, failover, files, nginx }) {
   if (files?.scripts) return [[files.scripts, "Scripts"]];
   if (nginx) return (nginx.upstreams ?? []).map(({ service, address }) => [service, address]);
   if (weighted)
