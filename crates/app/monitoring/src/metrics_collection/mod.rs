@@ -3,6 +3,7 @@
 //! The data plane counts requests. All other metrics are read from existing state at scrape time.
 
 mod gauges;
+mod header_labels;
 mod layer4;
 mod process;
 
@@ -15,13 +16,12 @@ use cluster::Cluster;
 use config::static_config::{Metrics, StaticConfiguration};
 use control::{ControlPlaneState, ManagedCertificateStatus};
 use exporters::ExporterTasks;
-use http::HeaderName;
 use proxy::DataPlane;
 use telemetry::RequestObserver;
 use telemetry::metrics::{
-    BucketBounds, HeaderLabel, MetricFamilySnapshot, MetricSelection, MetricsCollector,
-    MetricsObserver, MetricsReader, MetricsRegistry, MetricsSettings, PrometheusExposition,
-    SeriesOwner, exponential_bounds,
+    BucketBounds, MetricFamilySnapshot, MetricSelection, MetricsCollector, MetricsObserver,
+    MetricsReader, MetricsRegistry, MetricsSettings, PrometheusExposition, SeriesOwner,
+    exponential_bounds,
 };
 use tokio::sync::watch;
 
@@ -229,13 +229,7 @@ fn registry_settings(metrics: &Metrics) -> MetricsSettings {
     settings.bucket_bounds = Arc::new(BucketBounds::merge([&borders[..]]));
     if let Some(it) = prometheus {
         settings.includes_servers = it.add_servers_labels;
-        let labels = it.header_labels.iter();
-        settings.header_labels = labels
-            .filter_map(|(label, header)| {
-                let header = HeaderName::try_from(header).ok()?;
-                Some(HeaderLabel { label: label.as_str().into(), header })
-            })
-            .collect();
+        settings.header_labels = header_labels::build(it);
     }
     settings
 }
