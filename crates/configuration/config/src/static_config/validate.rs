@@ -1,5 +1,6 @@
 //! Semantic validation of the static configuration.
 
+mod access_log;
 mod address_lists;
 mod core_section;
 mod docker_hosts;
@@ -34,6 +35,7 @@ pub fn validate(configuration: &StaticConfiguration, node: &ConfigTreeNode) -> V
     check_providers(configuration, &mut findings);
     docker_hosts::check(configuration, &mut findings);
     check_observability(configuration, &mut findings);
+    access_log::check(configuration, &mut findings);
     log_rotation::check(configuration, &mut findings);
     check_alerts(configuration, &mut findings);
     check_cluster(configuration, &mut findings);
