@@ -27,10 +27,10 @@ pub(crate) async fn watch(
     mut state: watch::Receiver<Arc<ControlPlaneState>>,
     journal: EventJournal,
 ) {
-    let mut watched = ChangeDetector::default();
-    let mut looks = tokio::time::interval(HEALTH_POLL_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut beats = tokio::time::interval(HEARTBEAT_INTERVAL);
+    let mut detector = ChangeDetector::default();
+    let mut health_polls = tokio::time::interval(HEALTH_POLL_INTERVAL);
+    health_polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut heartbeats = tokio::time::interval(HEARTBEAT_INTERVAL);
     state.mark_changed();
     loop {
         tokio::select! {
@@ -39,10 +39,10 @@ pub(crate) async fn watch(
                     return;
                 }
                 let state = Arc::clone(&state.borrow_and_update());
-                watched.record_state_changes(&state, &journal);
+                detector.record_state_changes(&state, &journal);
             }
-            _ = looks.tick() => watched.poll_health(&journal),
-            _ = beats.tick() => journal.send_heartbeat(),
+            _ = health_polls.tick() => detector.poll_health(&journal),
+            _ = heartbeats.tick() => journal.send_heartbeat(),
         }
     }
 }
@@ -247,23 +247,23 @@ impl ChangeDetector {
     }
 
     fn poll_health(&mut self, journal: &EventJournal) {
-        let turns = Some(balance::transition_count());
-        if self.last_transition_count == turns {
+        let transition_count = Some(balance::transition_count());
+        if self.last_transition_count == transition_count {
             return;
         }
         let now = CoarseInstant::from_instant(Instant::now());
-        for watching in &mut self.servers {
-            let status = watching.endpoint.status(now);
-            if status == watching.status {
+        for watched in &mut self.servers {
+            let status = watched.endpoint.status(now);
+            if status == watched.status {
                 continue;
             }
-            let before = std::mem::replace(&mut watching.status, status);
-            let WatchedServer { protocol, service, name: server, .. } = &*watching;
+            let before = std::mem::replace(&mut watched.status, status);
+            let WatchedServer { protocol, service, name: server, .. } = &*watched;
             let event = HealthChanged { protocol, service, server, status, before };
             journal.append("health", &event);
         }
-        let are_all_up = self.servers.iter().all(|watching| watching.status == servers::UP);
-        self.last_transition_count = turns.filter(|_| are_all_up);
+        let are_all_up = self.servers.iter().all(|watched| watched.status == servers::UP);
+        self.last_transition_count = transition_count.filter(|_| are_all_up);
     }
 }
 
