@@ -47,8 +47,8 @@ pub struct MetricsHub {
     cluster: Cluster,
     /// On-demand TLS certificates.
     on_demand_certs: Arc<OnDemandCaches>,
-    /// The status of managed certificates.
     alerts: Arc<alerting::AlertManager>,
+    /// The status of managed certificates.
     certificate_statuses: watch::Receiver<Vec<ManagedCertificateStatus>>,
 }
 
@@ -122,10 +122,10 @@ impl MetricsHub {
         let buckets = [&prometheus.buckets[..], &fine].concat();
         let own_buckets = [&UPSTREAM_LATENCY_BUCKETS[..], &fine].concat();
         let reader = self.prometheus_reader.clone()?;
-        let metering = Arc::clone(self);
+        let hub = Arc::clone(self);
         Some(Arc::new(move || {
-            let mut families = metering.collect(&reader, &selection);
-            process::append_families(&mut families, metering.started_at);
+            let mut families = hub.collect(&reader, &selection);
+            process::append_families(&mut families, hub.started_at);
             PrometheusExposition::new(families, &buckets, &own_buckets)
         }))
     }
@@ -134,8 +134,8 @@ impl MetricsHub {
     pub(crate) fn start_exporters(self: &Arc<Self>) -> ExporterTasks {
         let mut exporters = ExporterTasks::default();
         exporters.spawn_metrics_exporters(&self.configuration, self.version, |selection| {
-            let (metering, reader) = (Arc::clone(self), self.registry.register_reader());
-            Arc::new(move || metering.collect(&reader, &selection))
+            let (hub, reader) = (Arc::clone(self), self.registry.register_reader());
+            Arc::new(move || hub.collect(&reader, &selection))
         });
         exporters
     }
@@ -195,7 +195,7 @@ fn registry_settings(metrics: &Metrics) -> MetricsSettings {
         header_labels: Vec::new(),
         series_max: metrics.series_max,
     };
-    let mut borders: Vec<f64> = Vec::new();
+    let mut bounds: Vec<f64> = Vec::new();
     let mut scopes = |entry_points: bool, routers: bool, services: bool| {
         settings.includes_entry_points |= entry_points;
         settings.includes_routers |= routers;
@@ -203,15 +203,15 @@ fn registry_settings(metrics: &Metrics) -> MetricsSettings {
     };
     if let Some(it) = prometheus {
         scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
-        borders.extend(&it.buckets);
-        borders.extend(UPSTREAM_LATENCY_BUCKETS);
+        bounds.extend(&it.buckets);
+        bounds.extend(UPSTREAM_LATENCY_BUCKETS);
         if it.fine_buckets || it.native_histograms {
-            borders.extend(exponential_bounds(FINE_BUCKETS_PER_DOUBLING));
+            bounds.extend(exponential_bounds(FINE_BUCKETS_PER_DOUBLING));
         }
     }
     if let Some(it) = otlp {
         scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
-        borders.extend(&it.explicit_boundaries);
+        bounds.extend(&it.explicit_boundaries);
     }
     if let Some(it) = datadog {
         scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
@@ -224,9 +224,9 @@ fn registry_settings(metrics: &Metrics) -> MetricsSettings {
     }
     if datadog.is_some() || statsd.is_some() || influxdb2.is_some() {
         // These backends expect raw durations, which fine buckets approximate well enough.
-        borders.extend(exponential_bounds(exporters::BUCKETS_PER_DOUBLING));
+        bounds.extend(exponential_bounds(exporters::BUCKETS_PER_DOUBLING));
     }
-    settings.bucket_bounds = Arc::new(BucketBounds::merge([&borders[..]]));
+    settings.bucket_bounds = Arc::new(BucketBounds::merge([&bounds[..]]));
     if let Some(it) = prometheus {
         settings.includes_servers = it.add_servers_labels;
         settings.header_labels = header_labels::build(it);
