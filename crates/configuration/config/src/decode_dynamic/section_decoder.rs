@@ -62,6 +62,8 @@ impl DecodedConfig {
         self.source_index.sort();
         self.check_stray_sections(root);
         self.check_outdented_options(root);
+        self.check_nameless_client_auth(root);
+        self.check_misplaced_default_options(root);
         self.add_diagnostics(Vec::new());
     }
 
@@ -286,7 +288,7 @@ const TRAEFIK_V1_KEYS: &[&str] = &["frontends", "backends"];
 const SECTIONS: &[&str] = &["http", "tcp", "udp", "tls"];
 const HTTP_SECTIONS: &[&str] = &["routers", "services", "middlewares", "serversTransports"];
 const UDP_SECTIONS: &[&str] = &["routers", "services"];
-const TLS_SECTIONS: &[&str] = &["certificates", "options", "stores"];
+pub(super) const TLS_SECTIONS: &[&str] = &["certificates", "options", "stores"];
 const HTTP_KINDS: &[ConfigObjectKind] = &[
     ConfigObjectKind::Router,
     ConfigObjectKind::Service,

@@ -2,9 +2,10 @@
 //!
 //! Traefik rejects the whole file, store or container for such a key.
 
+use super::section_decoder::TLS_SECTIONS;
 use super::{ConfigObjectKind as Kind, DecodedConfig, RejectedObject, WrittenAccess};
 use crate::diagnostic::{Diagnostic, SourceLocation};
-use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
+use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey};
 use crate::suggest::nearest;
 use crate::unknown_key::{is_harmless_in_router, is_near_miss};
 
@@ -62,30 +63,74 @@ impl DecodedConfig {
         }
     }
 
-    /// Closes an object whose `clientAuth` or `tls` is indented too little, so that it stands after
-    /// the object or after its section. Traefik serves a file with any other value there.
+    /// Closes a router whose `tls` is indented too little, so that it stands after the router or
+    /// after its section. Traefik serves a file with any other value there.
     pub(super) fn check_outdented_options(&mut self, root: &ConfigTreeNode) {
-        for kind in [Kind::Router, Kind::TcpRouter, Kind::TlsOptions] {
+        for kind in [Kind::Router, Kind::TcpRouter] {
             let [protocol, section] = kind.section();
-            let sections = root.child(protocol).map_or(&[][..], ConfigTreeNode::entries);
+            let sections = sections_of(root, protocol);
             let mut entries =
                 sections.iter().skip_while(|it| !it.0.text.eq_ignore_ascii_case(section));
             let Some((_, objects)) = entries.next() else { continue };
             let keys = objects.entries().iter().chain(entries.next());
             for ((owner, _), (key, node)) in objects.entries().iter().zip(keys.skip(1)) {
-                // Labels and the keys of a store have no order.
-                let is_in_file = key.location.line > 0;
-                if is_in_file
-                    && is_restriction_of(kind, &key.text)
-                    && is_outdented_value(kind, node)
-                    && !self.configuration.contains(kind, &key.text)
-                {
-                    let key = StrayKey { place: key.location.clone(), only_matches: false };
-                    self.close_for_stray_key(kind, &owner.text, &key);
-                    self.source_index.clear_self_contained();
+                if is_in_file(key) && self.is_stray_restriction(kind, key, node) {
+                    self.close_for_misplaced_key(kind, &owner.text, key);
                 }
             }
         }
+    }
+
+    /// Closes the TLS options that a `clientAuth` directly under `tls.options` or `tls` is meant for:
+    /// those that stand before it, or else the default ones.
+    pub(super) fn check_nameless_client_auth(&mut self, root: &ConfigTreeNode) {
+        let mut owner = DEFAULT_OPTIONS;
+        for section in sections_of(root, "tls") {
+            let is_options = section.0.text.eq_ignore_ascii_case("options");
+            let entries =
+                if is_options { section.1.entries() } else { std::slice::from_ref(section) };
+            for (key, node) in entries {
+                // A key such as `minVersion` is as misplaced as `clientAuth`, and is no name.
+                let is_name =
+                    matches!(node.value, ConfigTreeValue::Mapping(_) | ConfigTreeValue::Null);
+                if self.is_stray_restriction(Kind::TlsOptions, key, node) {
+                    self.close_for_misplaced_key(Kind::TlsOptions, owner, key);
+                } else if is_options && is_name && is_in_file(key) {
+                    owner = &key.text;
+                }
+            }
+        }
+    }
+
+    /// Closes the default TLS options if they require client certificates below an unknown section,
+    /// such as `http.tls`. Other options need no check: a router that names missing ones is closed.
+    pub(super) fn check_misplaced_default_options(&mut self, root: &ConfigTreeNode) {
+        for (protocol, known) in
+            [("http", &SECTIONS[..]), ("tcp", &SECTIONS[..]), ("tls", TLS_SECTIONS)]
+        {
+            for (section, node) in sections_of(root, protocol) {
+                // A container's labels must not close the sites of others.
+                if is_in_file(section)
+                    && !known.iter().any(|it| it.eq_ignore_ascii_case(&section.text))
+                    && let Some(key) = find_default_client_auth(section, node)
+                {
+                    self.close_for_misplaced_key(Kind::TlsOptions, DEFAULT_OPTIONS, key);
+                }
+            }
+        }
+    }
+
+    fn is_stray_restriction(&self, kind: Kind, key: &MappingKey, node: &ConfigTreeNode) -> bool {
+        is_restriction_of(kind, &key.text)
+            && is_outdented_value(kind, node)
+            && !self.configuration.contains(kind, &key.text)
+    }
+
+    fn close_for_misplaced_key(&mut self, kind: Kind, name: &str, key: &MappingKey) {
+        let key = StrayKey { place: key.location.clone(), only_matches: false };
+        self.close_for_stray_key(kind, name, &key);
+        // A change to the object alone must not be decoded without this key.
+        self.source_index.clear_self_contained();
     }
 
     fn check_stray_tree<'a>(&mut self, path: &mut Vec<&'a str>, node: &'a ConfigTreeNode) {
@@ -153,6 +198,30 @@ fn is_outdented_value(kind: Kind, node: &ConfigTreeNode) -> bool {
     options.iter().any(|option| node.child(option).is_some())
 }
 
+/// Finds `default.clientAuth` at any depth, beginning with `key`.
+fn find_default_client_auth<'a>(
+    key: &MappingKey,
+    node: &'a ConfigTreeNode,
+) -> Option<&'a MappingKey> {
+    node.entries().iter().find_map(|(child, value)| {
+        let is_found = key.text == DEFAULT_OPTIONS
+            && is_restriction_of(Kind::TlsOptions, &child.text)
+            && is_outdented_value(Kind::TlsOptions, value);
+        if is_found { Some(child) } else { find_default_client_auth(child, value) }
+    })
+}
+
+fn sections_of<'a>(root: &'a ConfigTreeNode, protocol: &str) -> &'a [(MappingKey, ConfigTreeNode)] {
+    root.child(protocol).map_or(&[][..], ConfigTreeNode::entries)
+}
+
+/// Returns `false` for labels and the keys of a store, which have no order.
+fn is_in_file(key: &MappingKey) -> bool {
+    key.location.line > 0
+}
+
+/// The TLS options of all routers that name none.
+const DEFAULT_OPTIONS: &str = "default";
 const PROTOCOLS: [(&str, Kind); 3] =
     [("http", Kind::Router), ("tcp", Kind::TcpRouter), ("udp", Kind::UdpRouter)];
 /// Traefik also accepts `models`.

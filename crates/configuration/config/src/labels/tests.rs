@@ -374,3 +374,18 @@ fn failover_options_work_as_labels_and_as_keys() {
         }
     }
 }
+
+#[test]
+fn misplaced_client_auth_closes_the_default_options_in_a_store_but_not_in_labels() {
+    let closes_default =
+        |objects: &DecodedConfig| objects.rejected.iter().any(|it| it.name == "default");
+    let key = ("traefik/tls/options/clientAuth/caFiles/0", "ca.pem");
+    assert!(closes_default(&decode_keys("key", "traefik", [key])));
+    for label in [
+        "traefik.tls.options.clientAuth.caFiles=ca.pem",
+        "traefik.tls.clientAuth.caFiles=ca.pem",
+        "traefik.http.tls.options.default.clientAuth.caFiles=ca.pem",
+    ] {
+        assert!(!closes_default(&decode(&[label]).objects), "{label}");
+    }
+}

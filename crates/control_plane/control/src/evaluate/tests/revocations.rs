@@ -417,6 +417,7 @@ fn restriction_in_the_wrong_place_closes_a_public_site() {
     for edit in [
         ("true}}}", "true}, clientAuth: {caFiles: [ca.pem]}}}"),
         ("true}}}", "true}}, clientAuth: {caFiles: [ca.pem]}}"),
+        ("true}}}", "true}, minVersion: VersionTLS13, clientAuth: {caFiles: [ca.pem]}}}"),
         ("service: app}", "service: app}\n    tls: {options: mtls}"),
         ("app: {", "app: {entryPoints: [office], "),
         ("app: {", "app: {basicAuth: {users: ['a:b']}, "),
@@ -427,6 +428,31 @@ fn restriction_in_the_wrong_place_closes_a_public_site() {
     // Traefik serves these.
     check(&[], &[("service: app}", "service: app}\n    entryPoints: [office]")], Served);
     check(&[], &[("true}}}", "true}, clientAuth: {clientAuth: {caFiles: [ca.pem]}}}}")], Served);
+}
+
+#[test]
+fn client_auth_that_misses_the_default_options_closes_their_routers() {
+    const OPTIONS: &str = "tls: {options: {o: {sniStrict: true}}}";
+    let use_default = ("{options: o}", "{}");
+    for misplaced in [
+        "tls: {options: {AUTH}}",
+        "tls: {options: {minVersion: VersionTLS13, AUTH}}",
+        "tls: {options: {AUTH, default: {sniStrict: true}}}",
+        "tls: {AUTH}",
+        "tls: {default: {AUTH}}",
+        "tls: {option: {default: {AUTH}}}",
+        "  tls: {options: {default: {AUTH}}}",
+    ] {
+        let auth = "clientAuth: {clientAuthType: RequireAnyClientCert}";
+        let misplaced = misplaced.replace("AUTH", auth);
+        let protected = format!("tls: {{options: {{default: {{{auth}}}}}}}");
+        check(&[use_default], &[(OPTIONS, &misplaced)], Closed);
+        Nodes::start(&[use_default, (OPTIONS, &protected)])
+            .edit(&[(&protected, &misplaced)], Closed)
+            .edit(&[(&misplaced, &protected)], Served);
+    }
+    // This router has other options.
+    check(&[], &[("{o: {", "{clientAuth: {caFiles: [ca.pem]}, o: {")], Served);
 }
 
 #[test]
