@@ -127,6 +127,7 @@ impl<'a> Labels<'a> {
         let servers = server::extract_labels(&mut root);
         let mut objects = decode_dynamic(root);
         let endpoints = server::apply_labels(servers, &mut objects);
+        server::reject_unix_sockets(&mut objects);
         self.check_stray_keys('.', &mut objects);
         objects.add_diagnostics(diagnostics);
         DecodedLabels { objects, endpoints }

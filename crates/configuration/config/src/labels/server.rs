@@ -128,13 +128,6 @@ impl ServerLabels {
                     let message = "loadBalancer.server: url cannot be combined with scheme or port";
                     return self.reject(message, objects);
                 }
-                // Otherwise any user who can start a container could reach local sockets, including
-                // Docker's.
-                if is_unix_socket_url(&url) {
-                    let message =
-                        "loadBalancer.server: Unix sockets are not allowed in labels; use a file";
-                    return self.reject(message, objects);
-                }
                 let service = objects.configuration.http.services.get_mut(&self.service)?;
                 let balancer = Arc::make_mut(service).load_balancer.as_mut()?;
                 let addresses = None;
@@ -212,6 +205,25 @@ impl ServerLabels {
         }
         objects.diagnostics.extend(decoded.diagnostics.iter().cloned());
         decoded.into_valid()
+    }
+}
+
+/// Rejects the services with a server at a Unix socket, whichever label names it. Otherwise any user
+/// who can start a container could reach local sockets, including Docker's.
+pub(super) fn reject_unix_sockets(objects: &mut DecodedConfig) {
+    let kind = ConfigObjectKind::Service;
+    let found = objects.configuration.http.services.iter().filter_map(|(name, service)| {
+        let servers = &service.load_balancer.as_ref()?.servers;
+        let index = servers.iter().position(|server| is_unix_socket_url(&server.url))?;
+        Some((name.clone(), index))
+    });
+    for (name, index) in Vec::from_iter(found) {
+        let place = objects.location(kind, &name, &format!("loadBalancer.servers[{index}].url"));
+        let message = "loadBalancer.server: Unix sockets are not allowed in labels; use a file";
+        let error = Diagnostic::error("invalid-value", message)
+            .with_object(DiagnosticObject::new(kind, &name));
+        objects.diagnostics.push(error.with_location(place));
+        objects.reject(kind, &name);
     }
 }
 

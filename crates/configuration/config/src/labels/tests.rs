@@ -217,9 +217,9 @@ fn invalid_label_rejects_only_its_own_object() {
             (ConfigObjectKind::Router, "my"),
             (ConfigObjectKind::Service, "both"),
             (ConfigObjectKind::Service, "number"),
-            (ConfigObjectKind::Service, "socket"),
             (ConfigObjectKind::Service, "typo"),
             (ConfigObjectKind::Service, "value"),
+            (ConfigObjectKind::Service, "socket"),
         ],
     );
 }
@@ -387,5 +387,17 @@ fn misplaced_client_auth_closes_the_default_options_in_a_store_but_not_in_labels
         "traefik.http.tls.options.default.clientAuth.caFiles=ca.pem",
     ] {
         assert!(!closes_default(&decode(&[label]).objects), "{label}");
+    }
+}
+
+#[test]
+fn no_label_names_a_unix_socket() {
+    for key in ["server.url", "servers.url", "servers[0].url", "servers.0.url"] {
+        let name = format!("http.services.s.loadbalancer.{key}");
+        let finding = format!(
+            "error: {name}: service \"s\": loadBalancer.server: Unix sockets are not allowed in labels; use a file"
+        );
+        let label = format!("traefik.{name}=unix:/run/app.sock");
+        check_findings(&[&label], &[&finding], &[(ConfigObjectKind::Service, "s")]);
     }
 }
