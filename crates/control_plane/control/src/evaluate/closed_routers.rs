@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind as Kind, WrittenAccess};
 use config::protection::{ProtectionModel, RouterView};
-use routing::compile::RuntimeStatus;
+use routing::compile::{RuntimeStatus, forwards_nothing};
 use routing::{provider_of, qualify};
 
 use super::written_objects::WrittenObjects;
@@ -32,7 +32,8 @@ pub(super) fn close_dropped(
         let limits_clients = written.router(id).is_some_and(|router| {
             router.limits_client_addresses()
                 || !router.parents.is_empty() && inputs.can_parse_rule(&router)
-                || forwards_nothing(id, &router, merged)
+                || !router.is_tcp
+                    && forwards_nothing(&id.name, router.service, &merged.configuration)
         });
         let earlier = previous.and_then(|previous| previous.router(id));
         let earlier = earlier.filter(|_| merged.unparsable.contains(id));
@@ -121,14 +122,6 @@ fn close(routers: &mut MergedConfig, id: &ObjectId, earlier: Option<RouterView<'
         Kind::Router => close!(routers.routers.get_mut(&id.name).map(Arc::make_mut)),
         _ => close!(routers.configuration.tcp.routers.get_mut(&id.name)),
     }
-}
-
-/// Returns `true` for Traefik's ways to block a path: `noop@internal`, and a service without servers.
-fn forwards_nothing(id: &ObjectId, router: &RouterView<'_>, merged: &MergedConfig) -> bool {
-    let name = qualify(router.service, &id.name);
-    let service = merged.configuration.http.services.get(&name).filter(|_| !router.is_tcp);
-    let balancer = service.and_then(|service| service.load_balancer.as_ref());
-    name == "noop@internal" || balancer.is_some_and(|it| it.servers.is_empty())
 }
 
 fn has_checks(kind: Kind) -> bool {

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::Router;
+use config::dynamic::{Configuration, Router};
 use config::protection::ProtectionModel;
 use exchange::{Exchange, InternalService, LocalFuture, Preview, Response, ready};
 use http::StatusCode;
@@ -35,16 +35,35 @@ fn may_have_guard(router: &Router, route: &Route) -> bool {
         || route.stages.iter().chain(&service.stages).any(|stage| stage.is_guard())
 }
 
+/// Returns `true` for Traefik's ways to block a path: `noop@internal`, and a service without servers.
+/// `service` is the reference of the HTTP router `router`.
+pub fn forwards_nothing(router: &str, service: &str, configuration: &Configuration) -> bool {
+    let name = qualify(service, router);
+    let service = configuration.http.services.get(&name);
+    let balancer = service.and_then(|service| service.load_balancer.as_ref());
+    name == "noop@internal" || balancer.is_some_and(|it| it.servers.is_empty())
+}
+
 impl<'a> ProtectedRouters<'a> {
     pub(super) fn new(input: &'a CompileInput<'a>) -> Self {
         Self { input, model: input.protection_model(), ancestors: OnceCell::new() }
     }
 
     pub(super) fn contains(&self, name: &str, router: &Router) -> bool {
+        self.leads_to_guard(name, router) || self.blocks_requests(name)
+    }
+
+    fn leads_to_guard(&self, name: &str, router: &Router) -> bool {
         self.model.router_protection(name, router).restricts_access() || self.must_stay(name)
     }
 
-    /// Like [`Self::contains`], but quick enough for every router. Only a Kubernetes wildcard pays
+    fn blocks_requests(&self, name: &str) -> bool {
+        let configuration = self.input.configuration;
+        let router = configuration.http.routers.get(name);
+        router.is_some_and(|router| forwards_nothing(name, &router.service, configuration))
+    }
+
+    /// Like [`Self::leads_to_guard`], but quick enough for every router. Only a Kubernetes wildcard pays
     /// for the search among all routers that finds the parents of guarded ones.
     pub(super) fn is_guarded(&self, name: &str, router: &Router, route: &Route) -> bool {
         match router.host_rank {
@@ -52,7 +71,7 @@ impl<'a> ProtectedRouters<'a> {
                 let has_checks = || self.model.router_protection(name, router).restricts_access();
                 router.is_unreadable || (may_have_guard(router, route) && has_checks())
             }
-            _ => self.contains(name, router),
+            _ => self.leads_to_guard(name, router),
         }
     }
 
@@ -83,7 +102,7 @@ impl<'a> ProtectedRouters<'a> {
         let ([check], Some(closed)) = (&protection.checks[..], index.router(name)) else {
             return false;
         };
-        if !check.is_client_certificate() || self.must_stay(name) {
+        if !check.is_client_certificate() || self.must_stay(name) || self.blocks_requests(name) {
             return false;
         }
         let hosts = closed.rule.matched_hostnames();
@@ -214,6 +233,19 @@ mod tests {
         check("a@x: {redirectRegex: {regex: '('}}", GONE);
         check("a@x: {chain: {middlewares: [b]}}, b@x: {redirectRegex: {regex: '('}}", GONE);
         check("a@x: {chain: {middlewares: [a]}}", GONE);
+    }
+
+    #[test]
+    fn broken_router_that_blocks_a_path_fails_closed() {
+        let objects = |balancer: &str| {
+            format!(
+                "e@x: {{loadBalancer: {balancer}}}}}\n  middlewares: {{a@x: {{redirectRegex: {{regex: '('}}}}}}"
+            )
+        };
+        check("service: e", &objects("{servers: []}"), OPEN);
+        check("service: e, middlewares: [a]", &objects("{servers: []}"), CLOSED);
+        check("service: noop@internal, middlewares: [a]", &objects("{servers: []}"), CLOSED);
+        check("service: e", &objects("{servers: [], serversTransport: gone}"), CLOSED);
     }
 
     #[test]

@@ -53,6 +53,7 @@ pub use self::certificate_usage::CertificateUsage;
 pub use self::composite_services::reports_health;
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
+pub use self::fail_closed::forwards_nothing;
 pub use self::protection::MergedObjects;
 pub use self::runtime_status::{
     CompiledLayer4Service, CompiledService, ExposedMiddlewareState, Layer4ObjectInfo,
