@@ -91,13 +91,14 @@ impl References<'_> {
         self.add(ConfigObjectKind::Service, &router.service);
         router.parent_refs.iter().for_each(|name| self.add(ConfigObjectKind::Router, name));
         router.middlewares.iter().for_each(|name| self.add(ConfigObjectKind::Middleware, name));
-        let mut tls = router.tls.as_ref();
+        self.add_tls_options(router.tls.as_ref().map(|tls| tls.options.as_str()));
         for entry_point in models.entry_points(router) {
             let Some(model) = models.by_entry_point.get(entry_point) else { continue };
             model.middlewares.iter().for_each(|name| self.add(ConfigObjectKind::Middleware, name));
-            tls = tls.or(model.tls.as_ref());
+            if router.tls.is_none() {
+                self.add_tls_options(model.tls.as_ref().map(|tls| tls.options.as_str()));
+            }
         }
-        self.add_tls_options(tls.map(|tls| tls.options.as_str()));
     }
 
     /// Adds the TLS options of a TLS router.

@@ -237,6 +237,28 @@ fn a_broken_transport_keeps_its_last_good_version() {
 }
 
 #[test]
+fn broken_tls_options_of_each_entry_point_keep_their_last_good_version() {
+    let settings = parse_static_config(
+        "entryPoints:
+  a: {address: ':1', http: {tls: {options: a@file}}}
+  b: {address: ':2', http: {tls: {options: b@file}}}",
+    );
+    let built_in = built_in_services();
+    let good = format!(
+        "{GOOD}tls: {{options: {{a: {{curvePreferences: [X25519]}}, b: {{curvePreferences: [CurveP256]}}}}}}"
+    );
+    for curve in ["X25519", "CurveP256"] {
+        let update = provider_update("file", &good);
+        let before = evaluate_next(&settings, &[&update], &built_in, None, None, 1);
+        let update = provider_update("file", &good.replace(curve, "unknown"));
+        let after = evaluate_next(&settings, &[&update], &built_in, Some(&before), None, 2);
+        for router in ["a-r@file", "b-r@file"] {
+            assert_ne!(after.runtime.routers[router].status, ObjectStatus::Disabled, "{curve}");
+        }
+    }
+}
+
+#[test]
 fn servers_transport_reloads_when_ca_file_changes() {
     let directory = TempDir::new("control");
     let file = directory.join("ca.pem");
