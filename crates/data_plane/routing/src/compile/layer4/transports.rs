@@ -11,7 +11,7 @@ use tls::{ClientSettings, DiagnosticSubject, TlsDiagnostic};
 use crate::compile::CompileInput;
 use crate::compile::error::CompileError;
 use crate::compile::transports::{
-    CachedClientTls, build_client_tls, proxy_protocol_version, tls_error,
+    CachedClientTls, DEFAULT_TRANSPORT, build_client_tls, proxy_protocol_version, tls_error,
 };
 use crate::layer4::TcpUpstreamTransport;
 use crate::qualify;
@@ -56,7 +56,10 @@ impl<'a> TcpTransportBuilder<'a> {
     ) -> Result<Arc<TcpUpstreamTransport>, CompileError> {
         if !balancer.servers_transport.is_empty() {
             let name = qualify(&balancer.servers_transport, service);
-            let configured = self.input.configuration.tcp.servers_transports.get(&*name);
+            let configured = match &*name {
+                DEFAULT_TRANSPORT => Some(self.input.default_tcp_transport),
+                name => self.input.configuration.tcp.servers_transports.get(name),
+            };
             let settings = configured.ok_or_else(|| {
                 let message = format!("no transport configuration found for {name:?}");
                 CompileError::new("unknown-servers-transport", message)
@@ -159,5 +162,19 @@ impl<'a> TcpTransportBuilder<'a> {
     }
 }
 
-/// The name of the default transport.
-const DEFAULT_TRANSPORT: &str = "default@internal";
+#[cfg(test)]
+mod tests {
+    use crate::compile::ObjectStatus;
+    use crate::testing::{compile_config, parse_config};
+
+    #[test]
+    fn tcp_service_may_name_the_default_transport() {
+        let configuration = parse_config(
+            "tcp:
+  routers: {r@x: {rule: HostSNI(`*`), entryPoints: [web], service: s}}
+  services: {s@x: {loadBalancer: {serversTransport: default@internal, servers: [{address: 'h:1'}]}}}",
+        );
+        let compiled = compile_config(&configuration, None);
+        assert_eq!(compiled.runtime_status.tcp_routers["r@x"].status, ObjectStatus::Enabled);
+    }
+}
