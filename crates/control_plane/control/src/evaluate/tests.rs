@@ -593,3 +593,18 @@ fn removed_container_service_keeps_no_stale_addresses() {
     let after = evaluate_next(&settings, &[&file, &gone], &built_in, Some(&before), None, 2);
     assert_eq!(servers(&after), Some(0), "the router stays, and answers 503");
 }
+
+#[test]
+fn tcp_router_requests_certificates_in_the_default_rule_syntax() {
+    let settings = parse_static_config(
+        "{core: {defaultRuleSyntax: v2}, entryPoints: {web: {address: ':80'}}}",
+    );
+    let update = provider_update(
+        "file",
+        "tcp:
+  routers: {r: {rule: 'HostSNI(`a.org`, `b.org`)', service: s, tls: {}}}
+  services: {s: {loadBalancer: {servers: [{address: 'h:1'}]}}}",
+    );
+    let evaluated = evaluate_next(&settings, &[&update], &built_in_services(), None, None, 1);
+    assert_eq!(evaluated.runtime.tcp_routers["r@file"].certificate_names(), ["a.org", "b.org"]);
+}

@@ -20,7 +20,7 @@ use crate::compile::runtime_status::{Layer4ObjectInfo, ObjectStatus, RuntimeStat
 use crate::compile::tls_options::{self, CompiledTls};
 use crate::layer4::{AlpnFallback, TcpRoute, TcpRouterEntry, TcpTlsMode, TlsTermination};
 use crate::qualify;
-use crate::rule::{ConnectionRule, TcpRuleError};
+use crate::rule::{ConnectionRule, RuleSyntax, TcpRuleError};
 
 /// Builds the routers of all entry points.
 pub(super) fn build(
@@ -91,6 +91,10 @@ impl Builder<'_, '_, '_, '_> {
         }
         let router = info.settings.clone();
         let syntax = resolve_rule_syntax(&router.rule_syntax, self.input);
+        if syntax == RuleSyntax::V2 {
+            // Certificate orders parse the rule again, and do not know the default syntax.
+            "v2".clone_into(&mut info.settings.rule_syntax);
+        }
         let rule_error = |message| CompileError::invalid_rule(message, &router.rule, syntax);
         let rule = ConnectionRule::parse(&router.rule, syntax);
         let names = match &rule {
