@@ -19,6 +19,7 @@
 //!   secrets and file names
 //! - The one model of access control: `protection/`
 //! - What an editor or a Docker host with a hostname limit may write: `host_limit/`
+//! - The lines of a `usersFile`: `users_file.rs`
 //! - The JSON that nodes exchange: `wire_format/`
 //! - Secret redaction: `redact/typed.rs` decides by option type; `config_edit` applies it to text
 
@@ -59,6 +60,7 @@ pub mod stable_encoding;
 pub mod static_config;
 pub mod suggest;
 mod unknown_key;
+pub mod users_file;
 pub mod wire_format;
 
 pub use diagnostic::{Diagnostic, Severity, SourceLocation};

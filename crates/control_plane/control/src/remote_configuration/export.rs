@@ -11,6 +11,7 @@ use config::dynamic::{
     ClientAuth, Configuration, InlinableFile, Middleware, RouterTls, TlsCertificate, TlsOptions,
 };
 use config::secret_resource_refs::{Account, DEFAULT_GEOIP_DATABASE, FilePath, LocalResource};
+use config::users_file::{UsersFileFormat, user_lines};
 use exchange::{MiddlewareFactory, WatchedPath};
 use routing::split_name;
 
@@ -237,7 +238,9 @@ impl<'a> FileEmbedder<'a> {
         }
         Arc::make_mut(middleware).visit_inlinable_files(&mut |option| {
             let (text, label) = match option {
-                InlinableFile::Users { file, users } => return self.inline_users(file, users),
+                InlinableFile::Users { file, users, format } => {
+                    return self.inline_users(file, users, format);
+                }
                 InlinableFile::Certificate(text) => (text, CERTIFICATE),
                 InlinableFile::PrivateKey(text) => (text, PRIVATE_KEY),
             };
@@ -269,15 +272,21 @@ impl<'a> FileEmbedder<'a> {
         }
     }
 
-    fn inline_users(&mut self, file: &mut FilePath, users: &mut Vec<Account>) {
+    /// Lists the users as the middleware loads them: it skips invalid lines on a reload, and the last
+    /// entry for a name wins, so `users` follows the file.
+    fn inline_users(
+        &mut self,
+        file: &mut FilePath,
+        users: &mut Vec<Account>,
+        format: UsersFileFormat,
+    ) {
         if file.is_empty() {
             return;
         }
         if let Ok(bytes) = self.read_file(file) {
-            let text = String::from_utf8_lossy(&bytes);
-            let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-            let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-            users.extend(lines.map(Account::from));
+            let lines = user_lines(bytes);
+            let accounts = lines.iter().filter_map(|(_, line)| format.account(line));
+            *users = accounts.map(Account::from).chain(users.drain(..)).collect();
             *file = FilePath::default();
         }
     }
@@ -337,7 +346,7 @@ mod tests {
         let auth = configuration.http.middlewares["auth"].basic_auth.as_ref().expect("users");
         assert_eq!(
             (&auth.users[..], &*auth.users_file),
-            (&["bob:y", "ann:x"].map(Account::from)[..], "")
+            (&["ann:x", "bob:y"].map(Account::from)[..], "")
         );
         assert_eq!(files.file_times.len(), 1);
         // Nothing is lost on the way.
@@ -350,6 +359,23 @@ mod tests {
         let read =
             decode_providers(encode_providers(&given).into(), WireFormatVersion::CURRENT, None);
         assert_eq!(read, Ok(given));
+    }
+
+    #[test]
+    fn users_file_is_exported_as_the_middleware_reads_it() {
+        let directory = TempDir::create("users").expect("a folder");
+        let check = |format, content: &[u8], expected: &[&str]| {
+            let path = directory.0.join("users");
+            fs::write(&path, content).expect("a file");
+            let mut file = FilePath::from(path.display().to_string());
+            let mut users = Vec::new();
+            FileEmbedder::new(&MiddlewareAndServiceFactory)
+                .inline_users(&mut file, &mut users, format);
+            assert_eq!(users.into_iter().map(String::from).collect::<Vec<_>>(), expected);
+        };
+        check(UsersFileFormat::Htpasswd, b"ann:x:Ann Lee\ncarl\nbob:y", &["ann:x", "bob:y"]);
+        check(UsersFileFormat::Htpasswd, b"\xff\xfea\0:\0x\0", &["a:x"]);
+        check(UsersFileFormat::Htdigest, b"ann:realm:x\nbob:y", &["ann:realm:x"]);
     }
 
     #[test]

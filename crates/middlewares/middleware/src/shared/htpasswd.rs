@@ -3,6 +3,7 @@
 use std::io;
 
 use config::secret_resource_refs::Account;
+pub(crate) use config::users_file::{strip_comment, user_lines};
 use exchange::{MiddlewareBuildContext, Reloadable, WatchedPath};
 
 /// The `users` and `usersFile` options.
@@ -52,20 +53,6 @@ impl UserSources<'_> {
             },
         )
     }
-}
-
-/// Returns the user lines of a file with their line numbers.
-pub(crate) fn user_lines(content: Vec<u8>) -> Vec<(usize, String)> {
-    let text = config::parse::decode_unicode(content)
-        .unwrap_or_else(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    let lines = text.lines().map(str::trim).zip(1..);
-    let users = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
-    users.map(|(line, number)| (number, line.to_owned())).collect()
-}
-
-/// Strips anything after `name:hash`, which nginx treats as a comment.
-pub(crate) fn strip_comment(line: &str) -> &str {
-    line.match_indices(':').nth(1).map_or(line, |(end, _)| &line[..end])
 }
 
 /// Splits `name:hash`.

@@ -2,6 +2,7 @@
 
 use super::{ClientTls, Middleware};
 use crate::secret_resource_refs::{Account, FileOrContent, FilePath};
+use crate::users_file::UsersFileFormat;
 
 /// An option whose file can be inlined.
 pub enum InlinableFile<'a> {
@@ -9,6 +10,7 @@ pub enum InlinableFile<'a> {
     Users {
         file: &'a mut FilePath,
         users: &'a mut Vec<Account>,
+        format: UsersFileFormat,
     },
     Certificate(&'a mut FileOrContent),
     PrivateKey(&'a mut FileOrContent),
@@ -24,10 +26,18 @@ impl Middleware {
     /// the settings.
     pub fn visit_inlinable_files(&mut self, visit: &mut dyn FnMut(InlinableFile<'_>)) {
         if let Some(auth) = &mut self.basic_auth {
-            visit(InlinableFile::Users { file: &mut auth.users_file, users: &mut auth.users });
+            visit(InlinableFile::Users {
+                file: &mut auth.users_file,
+                users: &mut auth.users,
+                format: UsersFileFormat::Htpasswd,
+            });
         }
         if let Some(auth) = &mut self.digest_auth {
-            visit(InlinableFile::Users { file: &mut auth.users_file, users: &mut auth.users });
+            visit(InlinableFile::Users {
+                file: &mut auth.users_file,
+                users: &mut auth.users,
+                format: UsersFileFormat::Htdigest,
+            });
         }
         if let Some(tls) = self.forward_auth.as_mut().and_then(|auth| auth.tls.as_mut()) {
             let ClientTls { ca, cert, key, .. } = tls;
