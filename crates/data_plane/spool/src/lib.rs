@@ -45,7 +45,7 @@ pub use self::page::PageSpool;
 pub use self::read_ahead::read_ahead;
 pub use self::spare_pool::{SparePool, SpareReservation, spare_bytes};
 use self::temp_file::{DiskQuota, SpoolFile, append};
-pub use self::upload::spool_upload;
+pub use self::upload::{spool_upload, spool_whole_for_inspection};
 use self::writer::SpoolWriter;
 
 /// Memory and total size limits for a spooled body.
@@ -65,6 +65,8 @@ enum SpoolPurpose {
     Configured,
     Replayed,
     Inspected,
+    /// No setting limits its size, so it must not take the space of other bodies.
+    InspectedWhole,
     Upload,
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use exchange::Body;
 
 use super::temp_file::{DiskQuota, SpoolFile, spawn_file_io};
-use super::{MemoryPool, ReplayBody, SpoolError, SpoolLimits, SpoolPurpose, spool};
+use super::{MemoryPool, ReplayBody, SpoolError, SpoolLimits, SpoolPurpose, SpooledBody, spool};
 
 /// Receives a body completely, and returns it with a known length and without trailers. Without a
 /// usable temporary directory, the bodies that fit stay in memory.
@@ -16,8 +16,17 @@ pub async fn spool_upload(mut body: Body) -> Result<Body, SpoolError> {
     if !matches!(body, Body::Stream(_)) || is_spooled && length.is_some() {
         return Ok(body);
     }
-    let mut limits =
-        SpoolLimits { purpose: SpoolPurpose::Upload, ..SpoolLimits::with_max_bytes(None) };
+    Ok(spool_any_size(body, SpoolPurpose::Upload).await?.without_trailers().replay())
+}
+
+/// Receives a body completely, for a service that inspects all of it.
+pub async fn spool_whole_for_inspection(body: Body) -> Result<SpooledBody, SpoolError> {
+    spool_any_size(body, SpoolPurpose::InspectedWhole).await
+}
+
+async fn spool_any_size(body: Body, purpose: SpoolPurpose) -> Result<SpooledBody, SpoolError> {
+    let length = body.length();
+    let mut limits = SpoolLimits { purpose, ..SpoolLimits::with_max_bytes(None) };
     if length.is_none_or(|length| length > limits.memory_bytes_max)
         && let Err(error) = check_disk(length.unwrap_or(MEMORY_BYTES as u64)).await
     {
@@ -26,7 +35,7 @@ pub async fn spool_upload(mut body: Body) -> Result<Body, SpoolError> {
             return Err(SpoolError::Disk(error));
         }
     }
-    Ok(spool(body, limits).await?.without_trailers().replay())
+    spool(body, limits).await
 }
 
 /// Fails if the temporary directory cannot take a file of this length now.

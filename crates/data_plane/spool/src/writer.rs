@@ -42,6 +42,9 @@ impl SpoolWriter {
             SpoolPurpose::Configured => (&CONFIGURED_POOL, &DISK_QUOTA, &OVERFLOW_POOL),
             SpoolPurpose::Replayed => (&BODY_POOL, &REPLAY_DISK_QUOTA, &OVERFLOW_POOL),
             SpoolPurpose::Inspected => (&INSPECTION_POOL, &DISK_QUOTA, &INSPECTION_OVERFLOW_POOL),
+            SpoolPurpose::InspectedWhole => {
+                (&INSPECTION_POOL, &WHOLE_INSPECTION_DISK_QUOTA, &upload::OVERFLOW_POOL)
+            }
             SpoolPurpose::Upload => {
                 (&upload::MEMORY_POOL, &upload::DISK_QUOTA, &upload::OVERFLOW_POOL)
             }
@@ -204,6 +207,8 @@ static OVERFLOW_POOL: MemoryPool = MemoryPool::last_resort(usize::MAX);
 static INSPECTION_OVERFLOW_POOL: MemoryPool = MemoryPool::last_resort(16 << 20);
 /// The files of all bodies that middlewares buffer or inspect.
 static DISK_QUOTA: DiskQuota = DiskQuota::new(8 << 30, 0);
+/// These bodies may have any size, so they leave a margin to the others.
+static WHOLE_INSPECTION_DISK_QUOTA: DiskQuota = DiskQuota::new(8 << 30, 1);
 /// These bodies can do without files, so they leave space to the others.
 static REPLAY_DISK_QUOTA: DiskQuota = DiskQuota::new(8 << 30, 5);
 

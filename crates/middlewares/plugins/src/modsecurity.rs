@@ -6,11 +6,12 @@ use std::time::Duration;
 use config::dynamic as settings;
 use exchange::{
     AsyncMiddleware, Body, Exchange, LocalFuture, MiddlewareBuildContext, MiddlewareFlow,
-    MiddlewarePhases, Preview, Response, StageState,
+    MiddlewarePhases, Preview, ProxyError, Response, StageState,
 };
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST};
-use spool::read_body_prefix;
+use spool::{SpoolError, spool_whole_for_inspection};
+use telemetry::ReasonCode;
 
 use crate::bans::{BanPolicy, BanTable};
 use crate::client_ip::peer_ip;
@@ -72,15 +73,13 @@ impl Modsecurity {
         }
         let mut body = Body::Empty;
         if !exchange.request.body.is_empty() {
-            match read_body_prefix(exchange.request.body.take(), u64::MAX).await {
-                Ok((part, whole)) => {
-                    exchange.request.body = whole;
+            match spool_whole_for_inspection(exchange.request.body.take()).await {
+                Ok(spooled) => {
+                    exchange.request.body = spooled.replay();
                     exchange.request.expects_continue = false;
-                    body = part.replay();
+                    body = spooled.replay();
                 }
-                Err(_) => {
-                    return MiddlewareFlow::respond(Response::error(StatusCode::BAD_GATEWAY, ""));
-                }
+                Err(error) => return reject_unbuffered(exchange, &error),
             }
         }
         let request = &exchange.request;
@@ -119,6 +118,28 @@ impl Modsecurity {
     }
 }
 
+/// Responds to a request whose body could not be buffered.
+fn reject_unbuffered(exchange: &mut Exchange, error: &SpoolError) -> MiddlewareFlow {
+    let status = match error {
+        SpoolError::Body(error) => {
+            ProxyError::before_sending(error.request_failure_reason()).status()
+        }
+        SpoolError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        SpoolError::NoRoom => StatusCode::SERVICE_UNAVAILABLE,
+        SpoolError::Disk(error) => {
+            let detail = format!(
+                "failed to buffer the request body in {}: {error}; set TMPDIR to a writable \
+                 directory with enough space",
+                std::env::temp_dir().display()
+            );
+            exchange.failure =
+                Some(ProxyError::before_sending(ReasonCode::Internal).with_detail(detail));
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+    };
+    MiddlewareFlow::respond(Response::with_status_text(status))
+}
+
 impl AsyncMiddleware for Modsecurity {
     fn on_request<'a>(
         &'a self,
@@ -139,6 +160,8 @@ impl AsyncMiddleware for Modsecurity {
 
 #[cfg(test)]
 mod tests {
+    use exchange::scripted_body::ScriptedBody;
+
     use super::*;
     use crate::fixture::{self, StubService};
 
@@ -158,6 +181,23 @@ mod tests {
             MiddlewareFlow::Respond(response) => response.status.as_u16(),
             _ => 0,
         }
+    }
+
+    #[tokio::test]
+    async fn body_that_would_fill_the_disk_is_rejected_unread() {
+        let mut service = StubService(200, "");
+        let settings = settings::Modsecurity {
+            mod_security_url: "http://waf".to_owned(),
+            ..settings::Modsecurity::default()
+        };
+        let firewall = Modsecurity::new("m", &settings, &mut service).expect("settings");
+        let mut exchange = fixture::exchange("192.0.2.7", "/", &[], service);
+        exchange.request.body = ScriptedBody::build(Some(1 << 62), Vec::new());
+        let MiddlewareFlow::Respond(response) = firewall.inspect(&mut exchange).await else {
+            panic!("no disk has the space");
+        };
+        assert_eq!(response.status, StatusCode::INTERNAL_SERVER_ERROR);
+        assert!(exchange.failure.is_some());
     }
 
     #[tokio::test]
