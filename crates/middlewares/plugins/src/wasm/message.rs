@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use exchange::{Authority, Body, Exchange, RequestTarget, Response};
 use header_list::HeaderList;
-use http::header::{CONTENT_LENGTH, HOST, HeaderName, HeaderValue};
+use http::header::{CONTENT_LENGTH, HOST, HeaderName, HeaderValue, SET_COOKIE, VARY};
 use http::{Method, StatusCode, Version};
 use spool::prepend_bytes;
 
@@ -71,15 +71,19 @@ impl GuestExchange {
     }
 
     /// Takes the response head too. Headers that the guest set earlier are added unless the
-    /// upstream sent them.
-    pub(super) fn take_with_response(exchange: &mut Exchange, early_headers: HeaderList) -> Self {
+    /// upstream sent them. `Set-Cookie` and `Vary` are always added.
+    pub(super) fn take_with_response(
+        exchange: &mut Exchange,
+        mut early_headers: HeaderList,
+    ) -> Self {
         let mut message = Self::take_request(exchange);
         let response = &mut exchange.response;
         message.response_headers = std::mem::take(&mut response.headers);
+        early_headers.retain(|name, _| {
+            *name == SET_COOKIE || *name == VARY || !message.response_headers.contains_key(name)
+        });
         for (name, value) in &early_headers {
-            if !message.response_headers.contains_key(name) {
-                message.response_headers.append(name.clone(), value.clone());
-            }
+            message.response_headers.append(name.clone(), value.clone());
         }
         message.status = Some(response.status);
         message.bodies[0].is_eof = true;
@@ -157,5 +161,30 @@ impl GuestBody {
             };
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{self, StubService};
+
+    #[test]
+    fn early_response_headers_keep_all_values_and_cookies() {
+        let exchange = |fields: &[(&'static str, &str)]| {
+            fixture::exchange("192.0.2.7", "/", fields, StubService(200, ""))
+        };
+        let upstream = [("set-cookie", "app=1"), ("server", "app")];
+        let early = [("set-cookie", "guest=1"), ("server", "guest"), ("link", "a"), ("link", "b")];
+        let mut answered = exchange(&[]);
+        answered.response.headers = exchange(&upstream).request.headers;
+        let message =
+            GuestExchange::take_with_response(&mut answered, exchange(&early).request.headers);
+        let mut lines = fixture::header_lines(&message.response_headers);
+        lines.sort();
+        assert_eq!(
+            lines,
+            ["link: a", "link: b", "server: app", "set-cookie: app=1", "set-cookie: guest=1"]
+        );
     }
 }
