@@ -32,6 +32,7 @@ struct TranslationState {
 const GRPC: &str = "application/grpc";
 const GRPC_WEB: &str = "application/grpc-web";
 const GRPC_WEB_TEXT: &str = "application/grpc-web-text";
+const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 /// How long browsers may cache a preflight result, in seconds.
 const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
@@ -141,6 +142,10 @@ impl Middleware for GrpcWeb {
             says(headers, ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
             says(headers, ACCESS_CONTROL_ALLOW_CREDENTIALS, TRUE);
         }
+        // HTTP/2 allows trailers after a body of known length.
+        let awaits_status = matches!(response.body, Body::Stream(_))
+            && has_grpc_content_type(headers)
+            && !headers.contains_key(GRPC_STATUS);
         let outgoing = if translated.is_text { GRPC_WEB_TEXT } else { GRPC_WEB };
         if let Some(content_type) = headers.get(CONTENT_TYPE) {
             let content_type = replace_content_type(content_type.as_bytes(), GRPC, outgoing);
@@ -157,11 +162,10 @@ impl Middleware for GrpcWeb {
         if let Ok(exposed) = HeaderValue::try_from(exposed.join(", ")) {
             headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
         }
-        // Locally generated responses are not gRPC. A body of known length has no trailers, and its
-        // status is in the headers.
+        // Locally generated responses are not gRPC.
         let is_own = record.reason.is_some();
-        let has_length = response.body.length().is_some();
-        if is_own || response.body.is_empty() || has_length && !translated.is_text {
+        let is_complete = response.body.length().is_some() && !awaits_status;
+        if is_own || response.body.is_empty() || is_complete && !translated.is_text {
             return MiddlewareFlow::Continue;
         }
         headers.remove(CONTENT_LENGTH);
@@ -174,6 +178,12 @@ impl Middleware for GrpcWeb {
     fn preview(&self, scratch: &mut Exchange) -> Preview {
         Preview::from_request_phase(self, scratch)
     }
+}
+
+/// Returns `true` for gRPC, but not for gRPC-Web, which has its trailers in the body.
+fn has_grpc_content_type(headers: &HeaderList) -> bool {
+    let content_type = headers.get(CONTENT_TYPE).map_or(&b""[..], |value| value.as_bytes());
+    content_type.starts_with(GRPC.as_bytes()) && !content_type.starts_with(GRPC_WEB.as_bytes())
 }
 
 /// Returns `true` if a preflight requests the `x-grpc-web` header.

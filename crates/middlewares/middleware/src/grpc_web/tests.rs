@@ -107,6 +107,15 @@ fn sized_response_is_unchanged_unless_text_mode() {
 }
 
 #[test]
+fn trailers_after_a_sized_body_become_the_last_frame() {
+    let trailers = ScriptedBodyStep::Trailers(fixture::headers(&[("Grpc-Status", "0")]));
+    let mut response = streamed(Vec::new());
+    response.body = ScriptedBody::build(Some(5), vec![ScriptedBodyStep::Data("hello"), trailers]);
+    let told = respond(GRPC_WEB, "", response);
+    assert!(told.ends_with("grpc-status: 0\r\n"), "{told}");
+}
+
+#[test]
 fn proxy_error_responses_are_not_encoded() {
     let middleware = middleware(&[]);
     let (mut exchange, mut state) = (fixture::exchange("POST", "http://h/"), None);
