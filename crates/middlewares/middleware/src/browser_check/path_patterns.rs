@@ -1,5 +1,7 @@
 //! Path lists that cannot be bypassed by path confusion (encoding, dot segments, path parameters).
 
+use std::borrow::Cow;
+
 use util::percent;
 
 use crate::shared::go_path_escaping::clean;
@@ -19,10 +21,8 @@ enum Pattern {
 impl PathPatterns {
     pub(super) fn new(option: &str, texts: &[String]) -> Result<Self, String> {
         let pattern = |text: &String| match text.as_str() {
-            text if text.contains('*') => {
-                Ok(Pattern::Parts(text.split('*').map(str::to_owned).collect()))
-            }
-            text if text.starts_with('/') => Ok(Pattern::Below(text.to_owned())),
+            text if text.contains('*') => Ok(Pattern::Parts(text.split('*').map(escape).collect())),
+            text if text.starts_with('/') => Ok(Pattern::Below(escape(text))),
             text => Err(format!("{option}: invalid path {text:?}: must start with / or contain *")),
         };
         texts.iter().map(pattern).collect::<Result<_, _>>().map(Self)
@@ -49,8 +49,19 @@ impl PathPatterns {
     }
 
     fn matches(&self, path: &str) -> bool {
-        self.0.iter().any(|pattern| pattern.matches(path))
+        let path = if path.bytes().all(|byte| byte.is_ascii_graphic()) {
+            Cow::Borrowed(path)
+        } else {
+            Cow::Owned(escape(path))
+        };
+        self.0.iter().any(|pattern| pattern.matches(&path))
     }
+}
+
+/// Escapes spaces and non-ASCII characters as browsers do, so that a pattern has one spelling for
+/// the raw and the decoded forms of a path.
+fn escape(text: &str) -> String {
+    percent::encode_except(text.as_bytes(), |byte| byte.is_ascii_graphic())
 }
 
 impl Pattern {
@@ -124,6 +135,15 @@ mod tests {
         check(&["/api/"], "/api/100%25", true);
         check(&["/"], "/x", true);
         check(&[], "/", false);
+    }
+
+    #[test]
+    fn pattern_may_have_spaces_and_non_ascii_characters() {
+        check(&["/über"], "/%C3%BCber/x", true);
+        check(&["/%C3%BCber"], "/%C3%BCber/x", true);
+        check(&["/my files/*.zip"], "/my%20files/a.zip", true);
+        check(&["/über"], "/%C3%BCber/..%2Fsecret", false);
+        assert!(paths(&["/über"]).matches_any_form("/%c3%bcber"));
     }
 
     #[test]
