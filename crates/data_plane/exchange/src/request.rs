@@ -108,7 +108,7 @@ pub struct RequestExtensions {
     pub raw_head: Option<Rc<RawRequestHead>>,
     /// The CGI script that handles the request, once resolved.
     pub script: Option<Arc<CgiScript>>,
-    /// The path before all middlewares, if a service needs it.
+    /// The path before all middlewares, if the configuration needs it.
     pub original_path: Option<Box<str>>,
     /// The path that a middleware replaced with the name of a script.
     pub replaced_path: Option<Box<str>>,

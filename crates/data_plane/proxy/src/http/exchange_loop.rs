@@ -106,7 +106,7 @@ pub(crate) async fn run(
 /// Records the path before middlewares change it.
 #[cold]
 pub(super) fn record_original_path(request: &mut Request) {
-    // Allocates: only if a service has `requestUri: original` or `absoluteRedirects`.
+    // Allocates: only with `requestUri: original`, `absoluteRedirects`, or a browser check and rewrites.
     let path = request.path().into();
     request.extensions.get_or_insert_default().original_path = Some(path);
 }

@@ -75,6 +75,16 @@ impl MiddlewareCache {
         self.by_name.values().any(inspects_raw_request)
     }
 
+    /// Returns `true` if a browser check may have to redirect to a path that was rewritten since.
+    pub(crate) fn needs_original_path(&self) -> bool {
+        let mut all = self
+            .by_name
+            .values()
+            .map(|cached| cached.plugin.as_ref().map_or(&cached.settings, |it| &it.settings));
+        all.clone().any(|settings| settings.browser_check.is_some())
+            && all.any(|settings| settings.kinds().any(|kind| kind.changes_path))
+    }
+
     /// Returns all watched sources with their middleware's name, sorted by that name.
     pub(crate) fn sources(&self) -> Vec<(String, Arc<ReloadableSource>)> {
         let all = self.by_name.iter().flat_map(|(name, cached)| {

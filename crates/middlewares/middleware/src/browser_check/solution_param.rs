@@ -57,6 +57,10 @@ pub(super) fn original_target(exchange: &Exchange) -> (Cow<'_, str>, &str) {
         let (path, query) = seen.target.split_once('?').unwrap_or((&*seen.target, ""));
         return (Cow::Borrowed(path), query);
     }
+    // Only observed requests have a record.
+    if let Some(path) = request.extensions.as_ref().and_then(|it| it.original_path.as_deref()) {
+        return (Cow::Borrowed(path), request.query().unwrap_or_default());
+    }
     let prefix = request.headers.get(X_FORWARDED_PREFIX).and_then(|it| it.to_str().ok());
     let path = format!("{}{}", prefix.unwrap_or_default(), request.remaining_path());
     (Cow::Owned(path), request.query().unwrap_or_default())
@@ -131,6 +135,8 @@ mod tests {
         let mut exchange = fixture::exchange("GET", "http://a/page?ferrovia_check=1");
         exchange.request.headers = fixture::headers(&[("X-Forwarded-Prefix", "/wiki")]);
         assert_eq!(redirect_target(&exchange), "/wiki/page");
+        exchange.request.extensions.get_or_insert_default().original_path = Some("/old".into());
+        assert_eq!(redirect_target(&exchange), "/old");
         exchange.record.request.target = "/wiki/page?x&ferrovia_check=1".into();
         assert_eq!(redirect_target(&exchange), "/wiki/page?x");
     }
