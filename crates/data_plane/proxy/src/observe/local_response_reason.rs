@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use ::exchange::{ClientConnectionInfo, Response};
 use http::{HeaderName, HeaderValue, StatusCode};
-use telemetry::{AccessRecord, ReasonCode};
+use telemetry::{AccessRecord, ReasonCode, redact_url};
 
 use crate::entry_point_settings::EntryPointSettings;
 
@@ -41,7 +41,7 @@ pub(crate) fn set_reason_header(
     for attempt in &record.failed_attempts {
         if let Some(server) = &attempt.server {
             // Writing to a `String` cannot fail.
-            let _ = write!(text, "; server=\"{server}\"");
+            let _ = write!(text, "; server=\"{}\"", redact_url(server));
         }
         let _ = write!(text, "; took={:.3}ms", attempt.duration.as_secs_f64() * 1000.0);
     }
@@ -51,3 +51,36 @@ pub(crate) fn set_reason_header(
 }
 
 const REASON_HEADER: HeaderName = HeaderName::from_static("x-ferrovia-reason");
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::time::Duration;
+
+    use telemetry::FailedAttempt;
+
+    use super::*;
+    use crate::entry_point_settings::TrustedIps;
+
+    #[test]
+    fn reason_header_omits_credentials_of_server_urls() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 80));
+        let mut settings = EntryPointSettings::new("web", address);
+        settings.http.reason_header_ips = Some(TrustedIps { insecure: true, ..Default::default() });
+        let connection = ClientConnectionInfo::new(address, address, "web".into(), None);
+        let mut record = Box::<AccessRecord>::default();
+        record.reason = Some(ReasonCode::ConnectRefused);
+        record.failed_attempts.push(FailedAttempt {
+            server: Some("http://kim:horse@app".into()),
+            reason: ReasonCode::ConnectRefused,
+            duration: Duration::ZERO,
+            detail: None,
+        });
+        let mut response = Response::default();
+        set_reason_header(&settings, &connection, &record, &mut response);
+        assert_eq!(
+            response.headers[REASON_HEADER],
+            "connect_refused; server=\"http://app\"; took=0.000ms"
+        );
+    }
+}
