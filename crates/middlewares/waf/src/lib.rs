@@ -31,6 +31,7 @@ mod transform;
 mod variable;
 mod xpath;
 
+pub use body::is_unambiguous_content_type;
 pub use collection_store::{CollectionScope, CollectionStore, SharedCollections};
 pub use engine_mode::EngineMode;
 pub use error::RuleDiagnostic;

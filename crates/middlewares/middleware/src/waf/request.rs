@@ -181,11 +181,35 @@ pub(super) fn is_empty_or_grpc(request: &Request) -> bool {
 }
 
 /// Returns `true` for real gRPC, which requires HTTP/2 or later and `TE: trailers`. A request that
-/// only claims the content type still has its body inspected.
+/// only claims the content type, or that has a second one, still has its body inspected.
 fn is_grpc(request: &Request) -> bool {
     let kind = request.headers.get(CONTENT_TYPE).map_or(&b""[..], |kind| kind.as_bytes());
     let rest = kind.strip_prefix(b"application/grpc");
     rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
         && request.accepts_trailers
         && request.version > Version::HTTP_11
+        && request.headers.get_all(CONTENT_TYPE).all(|other| other.as_bytes() == kind)
+        && waf::is_unambiguous_content_type(kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture;
+
+    #[test]
+    fn request_with_a_second_content_type_is_not_grpc() {
+        let check = |types: &[&str], expected: bool| {
+            let fields: Vec<_> = types.iter().map(|kind| ("Content-Type", *kind)).collect();
+            let mut request = fixture::exchange("POST", "http://a/").request;
+            request.headers = fixture::headers(&fields);
+            (request.version, request.accepts_trailers) = (Version::HTTP_2, true);
+            assert_eq!(is_grpc(&request), expected, "{types:?}");
+        };
+        check(&["application/grpc"], true);
+        check(&["application/grpc+proto; charset=utf-8"], true);
+        check(&["application/grpc+json"], true);
+        check(&["application/grpc", "application/json"], false);
+        check(&["application/grpc;, application/x-www-form-urlencoded"], false);
+    }
 }

@@ -5,6 +5,11 @@ use util::is_token_byte;
 
 use crate::body::{BodyParseError, RequestBodyProcessor};
 
+/// Returns `true` if no upstream could take a `Content-Type` for another type.
+pub fn is_unambiguous_content_type(content_type: &[u8]) -> bool {
+    check_unambiguous(content_type).is_ok()
+}
+
 /// Rejects a `Content-Type` from which an upstream could pick another parser or decoding than
 /// [`RequestBodyProcessor::from_content_type`] does.
 pub(crate) fn check_unambiguous(content_type: &[u8]) -> Result<(), BodyParseError> {

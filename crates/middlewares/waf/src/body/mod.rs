@@ -10,6 +10,7 @@ mod xml;
 mod xml_tree;
 
 pub(crate) use content_type::check_unambiguous as check_content_type;
+pub use content_type::is_unambiguous_content_type;
 pub(crate) use field_collector::BodyCollector;
 pub(crate) use form::parse_pairs;
 pub(crate) use xml_tree::{XmlNodeKind, XmlTree};
