@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -36,6 +37,8 @@ struct PooledConnection {
     connection: ArcSwapOption<NodeConnection>,
     /// Locked while a connection is being made.
     dial_state: Mutex<DialState>,
+    /// Whether a task waits to reconnect. Requests dial too, and their connections also close.
+    has_pending_reconnect: AtomicBool,
 }
 
 /// The result of earlier connection attempts.
@@ -225,14 +228,42 @@ async fn handle_disconnect(node: &Weak<Node>, connection: &Weak<NodeConnection>,
     if let (Some(node), Some(connection)) = (node.upgrade(), connection.upgrade()) {
         node.discard_connection(worker, &connection);
     }
-    loop {
+    let needs_reconnect = |node: Arc<Node>| {
+        worker % node.pool.len() < node.settings.connections_min
+            && !node.pool_slot(worker).has_pending_reconnect.swap(true, Ordering::Relaxed)
+    };
+    while node.upgrade().is_some_and(needs_reconnect) {
+        // Also before the first attempt: a server may accept each connection and close it at once.
+        tokio::time::sleep(RECONNECT_BACKOFF).await;
         let Some(node) = node.upgrade() else { return };
-        if worker % node.pool.len() >= node.settings.connections_min
-            || node.get_or_connect(worker).await.is_ok()
-        {
+        node.pool_slot(worker).has_pending_reconnect.store(false, Ordering::Relaxed);
+        if node.get_or_connect(worker).await.is_ok() {
             return;
         }
-        drop(node);
-        tokio::time::sleep(RECONNECT_BACKOFF).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tokio::task::LocalSet;
+
+    use super::*;
+    use crate::redis::tests::settings;
+
+    #[tokio::test]
+    async fn idle_connection_is_replaced_after_a_backoff() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
+        let port = listener.local_addr().expect("an address").port();
+        let settings = Arc::new(RedisSettings { connections_min: 1, ..settings(&[]) });
+        let node = Node::new("127.0.0.1", port, &settings, 1);
+        let test = async {
+            assert!(node.get_or_connect(0).await.is_ok());
+            let closed_at = Instant::now();
+            drop(listener.accept().await.expect("a connection"));
+            drop(listener.accept().await.expect("its replacement"));
+            assert!(closed_at.elapsed() >= RECONNECT_BACKOFF);
+        };
+        LocalSet::new().run_until(test).await;
     }
 }

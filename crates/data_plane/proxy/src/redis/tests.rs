@@ -12,9 +12,9 @@ fn hash_slots_match_redis_cluster() {
     assert_ne!(hash_slot(b"{foo"), hash_slot(b"foo"));
 }
 
-fn nodes(endpoints: &[(&str, u16)]) -> Nodes {
+pub(super) fn settings(endpoints: &[(&str, u16)]) -> RedisSettings {
     let endpoints = endpoints.iter().map(|(host, port)| ((*host).to_owned(), *port)).collect();
-    let settings = RedisSettings {
+    RedisSettings {
         endpoints,
         username: String::new(),
         password: String::new(),
@@ -25,8 +25,11 @@ fn nodes(endpoints: &[(&str, u16)]) -> Nodes {
         read_timeout: None,
         write_timeout: None,
         dial_timeout: std::time::Duration::from_secs(1),
-    };
-    Nodes::new(&Arc::new(settings), 1)
+    }
+}
+
+fn nodes(endpoints: &[(&str, u16)]) -> Nodes {
+    Nodes::new(&Arc::new(settings(endpoints)), 1)
 }
 
 fn check_redirection(to: &str, expected: Option<(u16, &str)>) {
