@@ -43,7 +43,7 @@ pub(crate) fn build_ticketer(
 struct ClusterTicketer {
     /// Identifies the TLS options in key derivation. The same on all nodes.
     key_context: String,
-    /// When a revocation list expires. Resumption skips the certificate check, which then fails.
+    /// When a revocation list expires.
     resumption_deadline: Option<i64>,
     /// The fallback while there is no seed.
     fallback: Arc<dyn ProducesTickets>,

@@ -261,13 +261,15 @@ fn build_config(
     // Sessions resume only with tickets, as in Go. A session cache would be a lock shared by all
     // workers.
     config.session_storage = Arc::new(NoServerSessionStorage {});
+    let policy = ClientPolicy::new(verifier);
     if options.disable_session_tickets {
         config.send_tls13_tickets = 0;
     } else {
         let terms = ticket_key_context(options, client_cas, revocation_digests);
-        config.ticketer = session_tickets::build_ticketer(terms, revocation.earliest_expiry())?;
+        let ticketer = session_tickets::build_ticketer(terms, revocation.earliest_expiry())?;
+        config.ticketer = policy.guard_tickets(ticketer);
     }
-    Ok((config, ClientPolicy::new(verifier), warnings))
+    Ok((config, policy, warnings))
 }
 
 /// Returns the context for ticket key derivation, which is the same on all nodes of a cluster. It

@@ -1,4 +1,10 @@
+use std::time::Duration;
+
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
+
 use super::*;
+use crate::testing::params;
 
 fn build(
     options: &TlsOptions,
@@ -68,6 +74,54 @@ fn tls_session_does_not_resume_after_client_auth_changes() {
     };
     let (second, _) = build(&stricter, &certificates, Some(&first));
     check(&config(&first, "a@file"), &config(&second, "a@file"), false);
+}
+
+/// The clock of full handshakes. Tickets are checked against the real one.
+#[derive(Debug)]
+struct Year2001;
+
+impl TimeProvider for Year2001 {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(Duration::from_secs(1_000_000_000)))
+    }
+}
+
+#[test]
+fn session_resumes_only_while_its_client_certificate_is_valid() {
+    let root = TestCa::new("root");
+    let intermediate = root.issue_intermediate("clients");
+    let valid_until = |year| {
+        let mut params = params(&["client"]);
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let mut issued = intermediate.sign(&params);
+        issued.certificate.push_str(&intermediate.pem());
+        vec![issued.to_tls_certificate()]
+    };
+    let client_auth = ClientAuth {
+        client_auth_type: "VerifyClientCertIfGiven".to_owned(),
+        ca_files: vec![root.pem()],
+        ..ClientAuth::default()
+    };
+    let options = TlsOptions { client_auth, ..TlsOptions::default() };
+    let mut config = ServerConfig::clone(&server(&options));
+    config.time_provider = Arc::new(Year2001);
+    let config = Arc::new(config);
+    let cases = [(Vec::new(), true), (valid_until(3000), true), (valid_until(2002), false)];
+    for (certificates, expected) in cases {
+        for version in ["VersionTLS12", "VersionTLS13"] {
+            // A client sends no server name for an address.
+            for name in ["a.org", "127.0.0.1"] {
+                let client = client(&ClientSettings {
+                    certificates: certificates.clone(),
+                    max_version: version.to_owned(),
+                    ..insecure()
+                });
+                handshake(&client, name, &config).unwrap();
+                let kind = handshake(&client, name, &config).unwrap().server.handshake_kind();
+                assert_eq!(kind == Some(HandshakeKind::Resumed), expected, "{version} {name}");
+            }
+        }
+    }
 }
 
 #[test]
