@@ -146,7 +146,7 @@ struct DefaultsBuilder<'a> {
     workload: &'a LabeledWorkload<'a>,
     labels: DecodedLabels,
     objects: DecodedConfig,
-    /// Services without an address. They are skipped, along with the routers that use them.
+    /// Services without an address. The routers that use them are skipped or rejected.
     skipped_services: BTreeSet<(ConfigObjectKind, String)>,
 }
 
@@ -323,15 +323,7 @@ impl DefaultsBuilder<'_> {
         router: &mut Router,
         default_rule: &DefaultRule,
     ) -> Result<bool, String> {
-        if router.service.is_empty() {
-            let Some(service) = self.default_service(ConfigObjectKind::Service)? else {
-                return Ok(false);
-            };
-            router.service = service;
-        } else if self
-            .skipped_services
-            .contains(&(ConfigObjectKind::Service, router.service.clone()))
-        {
+        if !self.link_service(ConfigObjectKind::Service, &mut router.service)? {
             return Ok(false);
         }
         if router.rule.is_empty() {
@@ -372,13 +364,19 @@ impl DefaultsBuilder<'_> {
         self.objects.configuration.udp.routers = routers;
     }
 
-    /// Sets a router's default service. Returns `false` if the service is skipped.
+    /// Sets a router's default service. Returns `false` if all services are skipped, as when the
+    /// workload has no address. Its replicas may still define the router.
     fn link_service(&self, kind: ConfigObjectKind, service: &mut String) -> Result<bool, String> {
         if service.is_empty() {
             let Some(only) = self.default_service(kind)? else { return Ok(false) };
             *service = only;
         }
-        Ok(!self.skipped_services.contains(&(kind, service.clone())))
+        let is_skipped = self.skipped_services.contains(&(kind, service.clone()));
+        if is_skipped && self.has_kind(kind) {
+            // Another router reaches the same workload, and may lack this one's access control.
+            return Err(format!("its service {service:?} is invalid"));
+        }
+        Ok(!is_skipped)
     }
 
     /// Returns the service for a router that names none, or `None` if that service is skipped.

@@ -149,6 +149,34 @@ fn allow_empty_services_keeps_service_without_tasks() {
 }
 
 #[test]
+fn router_of_a_service_without_a_port_is_rejected_beside_a_working_service() {
+    let rejected_routers = |site_label: &str| {
+        let labels = [
+            site_label,
+            "traefik.http.routers.site.service=site",
+            "traefik.http.routers.admin.rule=PathPrefix(`/admin`)",
+            "traefik.http.routers.admin.middlewares=login",
+            "traefik.http.routers.admin.service=admin",
+            "traefik.http.services.admin.loadbalancer.passhostheader=true",
+        ];
+        let all = cluster(&[service("shop", &labels)], &[task("shop", 3, &["front"])]);
+        let settings = Settings::default();
+        let mut reader = SwarmTranslator::new(&settings, &InFront).expect("valid settings");
+        let content = reader.translate(&all).sources.remove(0).content.expect("content");
+        // Failing closed needs the router's rule and middlewares.
+        let written = content.rejected.iter().filter_map(|it| it.access.readable());
+        written.flat_map(|it| it.http.routers.keys().cloned()).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        rejected_routers("traefik.http.services.site.loadbalancer.server.port=80"),
+        ["admin"]
+    );
+    assert!(
+        rejected_routers("traefik.http.services.site.loadbalancer.passhostheader=true").is_empty()
+    );
+}
+
+#[test]
 fn port_and_network_label_errors_are_reported() {
     let tasks = [task("shop_web", 3, &["front"]), task("shop_web", 4, &["front"])];
     check(
