@@ -179,13 +179,7 @@ impl Cluster {
         let mut tasks: Vec<Task> = daemon.get(TASKS_PATH).await?;
         tasks.retain(Task::is_running);
         tasks.sort_by(|one, two| (&one.created_at, &one.id).cmp(&(&two.created_at, &two.id)));
-        let has_balanced = services.iter().any(|service| {
-            service
-                .spec
-                .labels
-                .keys()
-                .any(|name| name.eq_ignore_ascii_case("traefik.swarm.lbswarm"))
-        });
+        let has_balanced = services.iter().any(Service::has_lb_swarm_label);
         Ok(Self {
             networks: if has_balanced { daemon.get(NETWORKS_PATH).await? } else { Vec::new() },
             nodes: match tasks.iter().any(Task::uses_host_network) {

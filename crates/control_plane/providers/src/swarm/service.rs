@@ -144,6 +144,12 @@ impl Service {
         attached.collect()
     }
 
+    /// Returns `true` if a label may ask for Swarm's load balancing, in its current or old form.
+    pub(super) fn has_lb_swarm_label(&self) -> bool {
+        let forms = ["traefik.swarm.lbswarm", "traefik.docker.lbswarm"];
+        self.spec.labels.keys().any(|name| forms.iter().any(|it| name.eq_ignore_ascii_case(it)))
+    }
+
     /// Returns how many tasks should run at least. A job needs none.
     pub(super) fn wanted_task_count(&self) -> u64 {
         let mode = &self.spec.mode;

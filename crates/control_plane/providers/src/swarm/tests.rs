@@ -140,6 +140,14 @@ fn lbswarm_uses_virtual_ip_except_with_dnsrr() {
 }
 
 #[test]
+fn networks_are_fetched_for_both_forms_of_lbswarm() {
+    let labels = [PORT, "traefik.swarm.lbswarm=true", "traefik.docker.LBSwarm=true"];
+    let all = cluster(&labels.map(|label| service("shop_web", &[label])), &[]);
+    let found: Vec<bool> = all.services.iter().map(Service::has_lb_swarm_label).collect();
+    assert_eq!(found, [false, true, true]);
+}
+
+#[test]
 fn allow_empty_services_keeps_service_without_tasks() {
     let all = cluster(&[service("shop_web", &[PORT])], &[]);
     check(&Settings::default(), &all, json!({}), &[]);
