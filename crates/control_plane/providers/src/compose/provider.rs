@@ -148,12 +148,16 @@ impl ComposeProject {
     }
 
     /// Simulates `GET /services` and `GET /tasks`.
-    fn simulate_swarm(&self) -> (Value, Value) {
+    fn simulate_swarm(&self) -> swarm::SwarmLists {
         let name = |key: &String| format!("{}_{key}", self.name);
-        let service = |(key, service): (&String, &Service)| {
+        let service = |(number, (key, service)): (usize, (&String, &Service))| {
+            let virtual_ips = self.service_networks(service).into_iter().map(|network| {
+                json!({"NetworkID": network, "Addr": format!("{}/32", placeholder_address(number))})
+            });
             json!({
                 "ID": key,
                 "Spec": {"Name": name(key), "Labels": label_values(&service.deploy_labels)},
+                "Endpoint": {"VirtualIPs": virtual_ips.collect::<Vec<_>>()},
             })
         };
         let task = |(number, (key, service)): (usize, (&String, &Service))| {
@@ -168,8 +172,12 @@ impl ComposeProject {
                 "NetworksAttachments": attachments.collect::<Vec<_>>(),
             })
         };
-        let services = self.services.iter();
-        (services.clone().map(service).collect(), services.enumerate().map(task).collect())
+        let networks = self.services.values().flat_map(|service| self.service_networks(service));
+        swarm::SwarmLists {
+            services: self.services.iter().enumerate().map(service).collect(),
+            tasks: self.services.iter().enumerate().map(task).collect(),
+            networks: networks.map(|network| json!({"Id": network, "Name": network})).collect(),
+        }
     }
 
     /// Simulates `GET /latest/stacks` of Rancher's metadata service. Without `rancher-compose.yml`,

@@ -125,6 +125,23 @@ services:
     assert_eq!(findings, [message]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn stack_with_lbswarm_has_no_findings() {
+    let stack = "\
+services:
+  app:
+    deploy:
+      labels:
+        - traefik.swarm.lbswarm=true
+        - traefik.http.services.app.loadbalancer.server.port=80
+";
+    let folder = Folder::new("stack-lbswarm", &[("s.yml", stack)]);
+    let compose = folder.compose(&["s.yml"]);
+    let provider = ComposeProvider::swarm(compose.clone(), Swarm::default());
+    let (rules, findings) = read(&compose, provider).await;
+    assert_eq!((rules.len(), findings), (1, vec![]));
+}
+
 #[test]
 fn proxy_service_yields_its_arguments_and_volume_paths() {
     let folder = Folder::new("compose-proxy", &[("c.yml", COMPOSE)]);

@@ -193,16 +193,24 @@ impl Cluster {
     }
 }
 
-/// Translates service and task lists, as the API returns them, to configuration.
+/// The lists of services, tasks and networks, as the API returns them.
+pub(crate) struct SwarmLists {
+    pub(crate) services: serde_json::Value,
+    pub(crate) tasks: serde_json::Value,
+    pub(crate) networks: serde_json::Value,
+}
+
+/// Translates the API's lists to configuration.
 pub(crate) fn translate_services(
     settings: &Settings,
     local_networks: &dyn LocalNetworks,
-    (services, tasks): (serde_json::Value, serde_json::Value),
+    SwarmLists { services, tasks, networks }: SwarmLists,
 ) -> Result<UnmergedProviderConfig, Diagnostic> {
     let unreadable = |error: serde_json::Error| Diagnostic::error("internal", error.to_string());
     let services = serde_json::from_value(services).map_err(unreadable)?;
     let tasks = serde_json::from_value(tasks).map_err(unreadable)?;
-    let cluster = Cluster { services, tasks, ..Cluster::default() };
+    let networks = serde_json::from_value(networks).map_err(unreadable)?;
+    let cluster = Cluster { services, tasks, networks, ..Cluster::default() };
     Ok(SwarmTranslator::new(settings, local_networks)?.translate(&cluster))
 }
 
