@@ -112,11 +112,7 @@ impl<'a> EcsPoller<'a> {
                     .await?;
                 tasks.extend(found.tasks);
             }
-            tasks.retain(|task| {
-                let is_eligible =
-                    task.health_status == "HEALTHY" || !self.settings.healthy_tasks_only;
-                task.last_status == "RUNNING" && is_eligible
-            });
+            tasks.retain(|task| task.takes_traffic(self.settings.healthy_tasks_only));
             // The API's order is unspecified, but `first` and backups depend on the order.
             tasks.sort_by(|one, two| {
                 one.created_at.total_cmp(&two.created_at).then(one.task_arn.cmp(&two.task_arn))
@@ -445,6 +441,16 @@ struct ContainerInstance {
 }
 
 impl Task {
+    fn takes_traffic(&self, healthy_only: bool) -> bool {
+        let uses_awsvpc = self.containers.iter().any(|it| !it.network_interfaces.is_empty());
+        match self.health_status.as_str() {
+            _ if self.last_status != "RUNNING" => false,
+            // By default, Traefik skips an unhealthy task only in this network mode.
+            "UNHEALTHY" if uses_awsvpc => false,
+            health => health == "HEALTHY" || !healthy_only,
+        }
+    }
+
     /// `host_address` is the address of the task's host.
     fn into_instances(
         self,

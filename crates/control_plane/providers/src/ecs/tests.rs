@@ -42,6 +42,21 @@ fn task_address_comes_from_interface_or_host_port_binding() {
 }
 
 #[test]
+fn unhealthy_awsvpc_task_takes_no_traffic() {
+    let awsvpc = json!({"name": "web", "networkInterfaces": [{"privateIpv4Address": "10.0.0.9"}]});
+    let bridge = json!({"name": "web"});
+    for (container, health, expected) in [
+        (&awsvpc, "HEALTHY", [true, true]),
+        (&awsvpc, "UNKNOWN", [true, false]),
+        (&awsvpc, "UNHEALTHY", [false, false]),
+        (&bridge, "UNHEALTHY", [true, false]),
+    ] {
+        let task = Task { health_status: health.to_owned(), ..task(container) };
+        assert_eq!([false, true].map(|healthy_only| task.takes_traffic(healthy_only)), expected);
+    }
+}
+
+#[test]
 fn ec2_private_ips_are_parsed() {
     let xml = "<item><instanceId>i-1</instanceId><privateIpAddress>10.0.0.1</privateIpAddress>\
                </item><item><instanceId>i-2</instanceId></item>";
