@@ -8,7 +8,7 @@ use std::sync::Arc;
 use config::dynamic::{GeneratedCertificate, TlsCertificate, TlsConfiguration, TlsStore};
 
 use crate::certificate::{Digest, PemPair};
-use crate::host_map::canonical_name;
+use crate::host_map::{canonical_name, parent_domain, wildcard_parent};
 use crate::pem_source::PemSource;
 use crate::{Certificate, DiagnosticSubject, TlsDiagnostic};
 
@@ -223,6 +223,7 @@ impl<'a> Loader<'a> {
                 .filter(|certificate| has_all(&certificate.info().server_names))
                 .max_by(|a, b| a.info().server_names.cmp(&b.info().server_names))
         });
+        let found = found.or_else(|| find_covering(served(), &names));
         match found {
             Some(certificate) if !names.is_empty() => Some(DefaultCertificate::Configured {
                 cert_file: Box::default(),
@@ -241,6 +242,26 @@ impl<'a> Loader<'a> {
             }
         }
     }
+}
+
+/// A resolver orders nothing for names that wildcards or several certificates already cover. In
+/// that case, returns the certificate that covers the most of them.
+fn find_covering<'a>(
+    served: impl Iterator<Item = &'a Arc<Certificate>>,
+    names: &[String],
+) -> Option<&'a Arc<Certificate>> {
+    let covers = |certificate: &Certificate, name: &str| {
+        let mut own_names = certificate.info().server_names.iter();
+        own_names.any(|own| own == name || wildcard_parent(own) == Some(parent_domain(name)))
+    };
+    let served: Vec<_> = served.collect();
+    if !names.iter().all(|name| served.iter().any(|certificate| covers(certificate, name))) {
+        return None;
+    }
+    served.into_iter().max_by_key(|certificate| {
+        let covered = names.iter().filter(|name| covers(certificate, name)).count();
+        (covered, certificate.info().not_after)
+    })
 }
 
 impl CertificateStore {

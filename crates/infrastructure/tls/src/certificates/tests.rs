@@ -333,6 +333,27 @@ fn default_certificate_comes_from_its_store_and_survives_broken_files() {
 }
 
 #[test]
+fn default_generated_cert_is_found_among_certificates_that_cover_its_domains() {
+    let authority = TestCa::new("ca");
+    let (bare, wildcard) = (authority.issue(&["a.org"]), authority.issue(&["*.a.org"]));
+    let default_for = |main: &str, sans: &[&str]| {
+        let sans = sans.iter().map(|&name| name.to_owned()).collect();
+        let order = config::dynamic::GeneratedCertificate {
+            resolver: "le".to_owned(),
+            domain: Some(TlsDomain { main: main.to_owned(), sans }),
+        };
+        let store = TlsStore { default_generated_cert: Some(order), ..TlsStore::default() };
+        let mut config = with_default(store);
+        config.certificates = vec![wildcard.to_config_entry(), bare.to_config_entry()];
+        let (certificates, _) = CertificateStore::load(&config, None);
+        certificates.default_certificate().unwrap().chain()[0].to_vec()
+    };
+    assert_eq!(default_for("www.a.org", &[]), wildcard.der);
+    assert_eq!(default_for("a.org", &["*.a.org", "www.a.org"]), wildcard.der);
+    assert_ne!(default_for("www.a.org", &["b.org"]), wildcard.der);
+}
+
+#[test]
 fn default_generated_cert_must_cover_all_its_domains() {
     let authority = TestCa::new("ca");
     let issued = authority.issue(&["a.org", "b.org", "c.org"]);
