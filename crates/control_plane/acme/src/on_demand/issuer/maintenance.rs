@@ -100,20 +100,23 @@ impl OnDemandIssuer {
     }
 
     /// Renews a certificate, unless its domain is no longer allowed.
-    async fn renew(&self, domain_hash: DomainHash, issued: IssuedCertificate) {
+    pub(super) async fn renew(&self, domain_hash: DomainHash, issued: IssuedCertificate) {
         let names = &issued.info.names;
         let is_listed = names.iter().any(|name| self.on_demand_cache.is_router_domain(name));
         let is_left = is_listed
             || !self.is_responsible(names)
             || names.iter().any(|name| self.orders.contains(name));
         let Some(main) = names.first().filter(|_| !is_left) else { return };
-        match self.check_permission(main, || true).await {
+        let permission = match self.check_permission(main, || true).await {
+            Some(Ok(allowed)) => Some(Ok(self.select_renewed_names(names, allowed).await)),
+            other => other,
+        };
+        match permission {
             // The order was queued meanwhile, as for another file with the same certificate.
             _ if self.orders.contains(main) => {}
             Some(Ok(allowed)) => {
-                let is_same = allowed.len() == 1 || {
-                    allowed.len() == names.len() && allowed.iter().all(|name| names.contains(name))
-                };
+                let is_same =
+                    allowed.len() == names.len() && allowed.iter().all(|name| names.contains(name));
                 match is_same {
                     true => self.queue_order(names.clone(), Some(issued)),
                     // The `ask` endpoint now returns a different set of domains.
@@ -133,6 +136,23 @@ impl OnDemandIssuer {
                 self.on_demand_cache.files.index.let_lapse(&domain_hash, issued.info.lifetime());
             }
         }
+    }
+
+    /// Returns the domains for the certificate that follows the one with `current`. An added domain
+    /// that does not point here would fail the order for all of them.
+    async fn select_renewed_names(&self, current: &[String], allowed: Vec<String>) -> Vec<String> {
+        // A response without a list allows the certificate as it is.
+        if allowed.len() == 1 {
+            return current.to_vec();
+        }
+        let Some(preflight) = &self.preflight else { return allowed };
+        let mut selected = Vec::new();
+        for name in allowed {
+            if current.contains(&name) || preflight.check(&name).await.is_ok() {
+                selected.push(name);
+            }
+        }
+        selected
     }
 }
 

@@ -1,6 +1,7 @@
 use std::net::Ipv4Addr;
 
 use testkit::temp_dir::TempDir;
+use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
 use util::unix_seconds;
 
 use super::*;
@@ -13,6 +14,14 @@ fn issuer(folder: &TempDir) -> OnDemandIssuer {
     let settings = OnDemand { names: vec!["*.example.org".to_owned()], ..OnDemand::default() };
     let disk = storage.files().expect("a folder");
     OnDemandIssuer::new("le", &settings, disk, None, None, &Rc::default()).expect("valid settings")
+}
+
+fn certificate(name: &str) -> IssuedCertificate {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let params = rcgen::CertificateParams::new([name.to_owned()]).expect("a name");
+    let chain = params.self_signed(&key).expect("a certificate").pem();
+    let info = crate::x509_and_csr::ChainInfo::from_pem(chain.as_bytes()).expect("a chain");
+    IssuedCertificate { chain, key: String::new(), info, ca_host: String::new() }
 }
 
 #[tokio::test]
@@ -50,11 +59,7 @@ async fn delayed_order_stays_queued_if_an_operator_requested_it() {
 async fn delayed_renewals_leave_room_for_others_and_for_new_hostnames() {
     let folder = TempDir::new("acme-delayed");
     let issuer = issuer(&folder);
-    let key = rcgen::KeyPair::generate().expect("a key");
-    let params = rcgen::CertificateParams::new(["a.example.org".to_owned()]).expect("a name");
-    let chain = params.self_signed(&key).expect("a certificate").pem();
-    let info = crate::x509_and_csr::ChainInfo::from_pem(chain.as_bytes()).expect("a chain");
-    let old = IssuedCertificate { chain, key: String::new(), info, ca_host: String::new() };
+    let old = certificate("a.example.org");
     let room = issuer.orders.renewal_room();
     for number in 0..2000 {
         let names = vec![format!("gone{number}.example.org")];
@@ -63,4 +68,42 @@ async fn delayed_renewals_leave_room_for_others_and_for_new_hostnames() {
         assert_eq!(issuer.delay_renewal(&names), number < room);
     }
     assert!(!issuer.orders.is_full());
+}
+
+/// Starts a DNS resolver that knows no addresses, and returns a `resolv.conf` file for it.
+async fn start_empty_resolver(folder: &TempDir) -> String {
+    let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
+    let address = socket.local_addr().expect("an address");
+    tokio::spawn(async move {
+        let mut message = [0; 512];
+        while let Ok((length, client)) = socket.recv_from(&mut message).await {
+            // This flag turns a query into a response.
+            message[2] |= 0x80;
+            let _ = socket.send_to(&message[..length], client).await;
+        }
+    });
+    folder.write("resolv.conf", format!("nameserver {address}\n"))
+}
+
+#[tokio::test]
+async fn renewal_adds_no_hostname_that_does_not_point_here() {
+    let folder = TempDir::new("acme-renewed-names");
+    let reply = vec![MockReply {
+        headers: vec!["Content-Type: application/json".to_owned()],
+        body: Some(r#"{"names": ["shop.example", "www.shop.example"]}"#.to_owned()),
+        ..MockReply::default()
+    }];
+    let spec = UpstreamSpec { reply, ..UpstreamSpec::default() };
+    let ask = MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an endpoint");
+    let mut issuer = issuer(&folder);
+    let url = format!("http://{}/ask", ask.address());
+    issuer.permission_client = Some(PermissionClient::new(&url).expect("a URL"));
+    let resolv_conf = start_empty_resolver(&folder).await;
+    let state = tokio::sync::watch::Sender::default().subscribe();
+    issuer.preflight = Some(DomainPreflight::new(std::path::Path::new(&resolv_conf), state));
+
+    issuer.renew(DomainHash::from_domain("shop.example"), certificate("shop.example")).await;
+    let (orders, replaced) = issuer.orders.pending_orders();
+    assert_eq!(orders[0].names, ["shop.example"]);
+    assert_eq!((ask.request_count(), replaced.len()), (1, 1));
 }
