@@ -152,10 +152,11 @@ impl CertificateManager {
                 self.tasks.push(Box::pin(Rc::clone(resolver).confirm_clock()));
             }
             let now = environment::now();
-            let look = (known.generation > 0).then(|| self.scan(&known, now));
+            let knows_routers = known.generation > 0;
+            let look = knows_routers.then(|| self.scan(&known, now));
             let (findings, next) =
                 look.map(|look| (look.diagnostics, look.next_due_at)).unwrap_or_default();
-            self.publish(&context, &findings);
+            self.publish(&context, &findings, knows_routers);
             self.announce_readiness(&known).await;
             let pause =
                 next.and_then(|next| next.duration_since(now).ok()).unwrap_or(SCAN_INTERVAL);

@@ -12,7 +12,14 @@ use crate::certificate_manager::CertificateManager;
 use crate::environment::ControlLink;
 
 impl CertificateManager {
-    pub(crate) fn publish(&mut self, context: &impl ControlLink, findings: &[Diagnostic]) {
+    /// `knows_routers` is `false` until the first configuration, which includes this delivery, is
+    /// active. A directory cannot tell until then which of its certificates the routers need.
+    pub(crate) fn publish(
+        &mut self,
+        context: &impl ControlLink,
+        findings: &[Diagnostic],
+        knows_routers: bool,
+    ) {
         let mut sources = Vec::new();
         let certificate = |cert_file: &str, key_file: &str, stores: &[&str]| CertificateAndStores {
             cert_file: cert_file.to_owned(),
@@ -28,7 +35,10 @@ impl CertificateManager {
             sources.push(ConfigFragment { name: name.into(), content: Ok(Arc::clone(content)) });
         };
         for resolver in &self.resolvers {
-            let issued = resolver.storage.certificates(&resolver.name);
+            let issued = match resolver.storage.files() {
+                Some(files) if !knows_routers => Rc::from(files.read_all(STARTUP_FILES_MAX)),
+                _ => resolver.storage.certificates(&resolver.name),
+            };
             let known = self.published.get(&resolver.name);
             if !known.is_some_and(|(known, _)| Rc::ptr_eq(known, &issued)) {
                 let served =
@@ -54,3 +64,6 @@ impl CertificateManager {
         });
     }
 }
+
+/// Loading a larger directory would delay the start. Most of its certificates load on demand.
+const STARTUP_FILES_MAX: usize = 1000;

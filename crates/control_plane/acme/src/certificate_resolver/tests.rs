@@ -453,3 +453,44 @@ async fn a_certificate_that_expired_after_the_last_write_is_deleted_once_the_ca_
         .record_date(&[(http::header::DATE, date)].into_iter().collect());
     assert!(node.clean().await.is_empty());
 }
+
+/// Records what the provider publishes, and stops it after the first time.
+struct FirstDelivery<'a>(&'a std::cell::RefCell<Vec<provider_api::UnmergedProviderConfig>>);
+
+impl crate::environment::ControlLink for FirstDelivery<'_> {
+    async fn next_signal(&mut self) -> provider_api::ProviderSignal {
+        provider_api::ProviderSignal::Stop
+    }
+
+    fn publish(&self, config: provider_api::UnmergedProviderConfig) {
+        self.0.borrow_mut().push(config);
+    }
+}
+
+#[tokio::test]
+async fn first_delivery_has_the_certificates_of_a_directory() {
+    let folder = TempDir::new("acme-first-delivery");
+    let path = format!("{}/certificates/", folder.0.display());
+    let (storage, stored) = (AcmeStorage::open(&path), issued(&["a.org", "b.org"], 1, 90));
+    storage.put_certificate("le", &[], &stored, None).expect("a file");
+    assert!(storage.files().expect("a directory").read_all(1).is_empty(), "it has two files");
+    let settings = Acme { storage: path, ..resolver(&folder).settings.clone() };
+    let provider = crate::provider::AcmeProvider {
+        resolvers: [("le".to_owned(), settings)].into(),
+        data_dir: folder.0.join("data"),
+        resolv_conf_path: folder.0.join("resolv.conf"),
+        handles: crate::provider::AcmeProcessHandles {
+            state: watch::Sender::default().subscribe(),
+            http_challenges: Arc::default(),
+            certificate_statuses: watch::Sender::default(),
+            on_demand: Arc::default(),
+            renewals: Default::default(),
+            cluster: None,
+        },
+    };
+    let deliveries = std::cell::RefCell::default();
+    provider.serve(FirstDelivery(&deliveries)).await;
+    let content = deliveries.take().remove(0).sources.remove(0).content.expect("content");
+    let certificates = content.configuration.tls.certificates.iter();
+    assert_eq!(Vec::from_iter(certificates.map(|it| &it.cert_file)), [&stored.chain]);
+}

@@ -2,7 +2,7 @@
 //! SHA-256 of the domain, so other programs can find and write the files. The files of additional
 //! domains point to the main domain.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -151,6 +151,24 @@ impl CertificateFiles {
                 CertificateFileContent::Elsewhere(_) => None,
             },
         }
+    }
+
+    /// Reads all certificates, or none if there are more than `files_max` files. Does not need the
+    /// index, which may be incomplete at startup.
+    pub(crate) fn read_all(&self, files_max: usize) -> Vec<IssuedCertificate> {
+        let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
+        let files = list(self.root.clone()).flat_map(|shard| list(shard.path()));
+        let hashes =
+            files.filter_map(|file| DomainHash::from_file_name(file.file_name().to_str()?));
+        let hashes: BTreeSet<DomainHash> = hashes.take(files_max + 1).collect();
+        if hashes.len() > files_max {
+            return Vec::new();
+        }
+        let read = |domain_hash: &DomainHash| match self.read_content(domain_hash).ok()? {
+            CertificateFileContent::Certificate(issued) => Some(*issued),
+            CertificateFileContent::Elsewhere(_) => None,
+        };
+        hashes.iter().filter_map(read).collect()
     }
 
     /// Stores a certificate for `names`, the main domain first, in place of `replaced`.
