@@ -314,7 +314,7 @@ impl AcmeClient {
             return world.ca_post(url, payload).inspect(|it| self.clock.record_date(&it.headers));
         }
         let payload = payload.map(Value::to_string).unwrap_or_default();
-        let (mut nonces, mut accidents) = (0, 0);
+        let (mut nonces, mut server_errors) = (0, 0);
         loop {
             let nonce = self.take_nonce().await?;
             let nonce = nonce.to_str().unwrap_or_default();
@@ -346,12 +346,12 @@ impl AcmeClient {
                     }
                 }
                 AcmeError::Unavailable { retry_after: None, .. }
-                    if accidents < SERVER_ERROR_RETRIES_MAX =>
+                    if server_errors < SERVER_ERROR_RETRIES_MAX =>
                 {
-                    accidents += 1;
+                    server_errors += 1;
                     sleep(
                         Backoff::new(Duration::from_secs(1), Duration::MAX)
-                            .delay_for_attempt(accidents),
+                            .delay_for_attempt(server_errors),
                     )
                     .await;
                 }

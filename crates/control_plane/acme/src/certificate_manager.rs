@@ -271,7 +271,7 @@ impl CertificateManager {
                             peer_state.order;
                     }
                 }
-                ClusterUpdate::News(updates) => {
+                ClusterUpdate::OnDemandEvent(updates) => {
                     let order_key = (updates.resolver.clone(), updates.names.clone());
                     if let Some(replicator) =
                         self.replicator.as_mut().filter(|_| updates.is_issuance())
@@ -281,10 +281,10 @@ impl CertificateManager {
                     if let Some(issuer) =
                         find(&order_key.0).and_then(|it| it.on_demand_issuer.as_ref())
                     {
-                        issuer.on_demand_cache.send_command(IssuerCommand::Heard(updates));
+                        issuer.on_demand_cache.send_command(IssuerCommand::PeerEvent(updates));
                     }
                 }
-                ClusterUpdate::Begun(begun) => {
+                ClusterUpdate::RecentOrders(begun) => {
                     if let Some(issuer) =
                         find(&begun.resolver).and_then(|it| it.on_demand_issuer.as_ref())
                     {
@@ -310,8 +310,8 @@ impl CertificateManager {
                 self.running_orders.retain(|running| *running != subject);
                 return;
             }
-            TaskOutcome::LeadsHere(subject) => return self.record_reachable(&subject),
-            TaskOutcome::Try(tried) => *tried,
+            TaskOutcome::Reachable(subject) => return self.record_reachable(&subject),
+            TaskOutcome::Attempt(tried) => *tried,
         };
         self.running_orders.retain(|running| *running != subject);
         let now = environment::now();

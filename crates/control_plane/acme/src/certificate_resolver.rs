@@ -70,9 +70,9 @@ pub(crate) enum TaskOutcome {
     Nothing,
     /// A certificate already exists.
     NotNeeded(OrderKey),
-    Try(Box<OrderAttempt>),
+    Attempt(Box<OrderAttempt>),
     /// Domains that failed validation now point here.
-    LeadsHere(OrderKey),
+    Reachable(OrderKey),
 }
 
 /// A certificate and the time to order it.

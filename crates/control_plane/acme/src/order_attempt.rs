@@ -79,7 +79,7 @@ async fn run_attempt(
         }
         outcome => outcome,
     };
-    TaskOutcome::Try(Box::new(OrderAttempt {
+    TaskOutcome::Attempt(Box::new(OrderAttempt {
         order_key,
         pending_order: order_state.order,
         outcome,
@@ -163,7 +163,7 @@ pub(crate) async fn wait_until_reachable(
         }
     };
     match tokio::time::timeout(time, begin).await {
-        Ok(()) => TaskOutcome::LeadsHere(order_key),
+        Ok(()) => TaskOutcome::Reachable(order_key),
         Err(_) => TaskOutcome::Nothing,
     }
 }

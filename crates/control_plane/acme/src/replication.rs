@@ -63,10 +63,9 @@ pub(crate) enum ClusterUpdate {
         resolver: String,
         order_state: Value,
     },
-    /// An on-demand event.
-    News(OnDemandEvent),
+    OnDemandEvent(OnDemandEvent),
     /// A node's recent orders for new domains.
-    Begun(RecentOrders),
+    RecentOrders(RecentOrders),
     Nothing,
 }
 
@@ -179,9 +178,10 @@ impl CertificateReplicator {
                 }
                 "demands" => {
                     let news = || {
-                        OnDemandEvent::parse(&value, &self.handles.node).map(ClusterUpdate::News)
+                        OnDemandEvent::parse(&value, &self.handles.node)
+                            .map(ClusterUpdate::OnDemandEvent)
                     };
-                    RecentOrders::parse(&value).map(ClusterUpdate::Begun).or_else(news)
+                    RecentOrders::parse(&value).map(ClusterUpdate::RecentOrders).or_else(news)
                 }
                 "orders" if value["node"] != self.handles.node.as_str() => {
                     Some(ClusterUpdate::Order { resolver, order_state: value.clone() })

@@ -143,7 +143,7 @@ async fn is_ordered(
     let order =
         run_order(Rc::clone(&resolver), key, OrderState::new(&names), replaced, store.into());
     arrival.iter().for_each(|it| _ = resolver.adopt_certificate(&it.info.names, it));
-    matches!(order.await, TaskOutcome::Try(_))
+    matches!(order.await, TaskOutcome::Attempt(_))
 }
 
 #[tokio::test]
@@ -201,8 +201,8 @@ async fn take_all(resolver: &CertificateResolver, links: &CertReplicationHandles
             }
             ClusterUpdate::Account { .. }
             | ClusterUpdate::Order { .. }
-            | ClusterUpdate::News(_)
-            | ClusterUpdate::Begun(_)
+            | ClusterUpdate::OnDemandEvent(_)
+            | ClusterUpdate::RecentOrders(_)
             | ClusterUpdate::Nothing => {}
         }
     }

@@ -14,13 +14,13 @@ pub fn check_ask_endpoints(configuration: &StaticConfiguration) -> Vec<Diagnosti
             continue;
         };
         let finding = match query_bogus_domain(ask) {
-            PermissionDecision::No(_) => continue,
-            PermissionDecision::Yes(_) => Diagnostic::warning(
+            PermissionDecision::Denied(_) => continue,
+            PermissionDecision::Allowed(_) => Diagnostic::warning(
                 "ask-allows-everything",
                 "onDemand.ask allows a domain that cannot exist: any client can trigger certificate orders",
             )
             .with_hint("respond with 404 unless the domain belongs to one of your customers"),
-            PermissionDecision::Silence(why) => {
+            PermissionDecision::Unavailable(why) => {
                 let message = format!("onDemand.ask is unavailable: {why}");
                 Diagnostic::warning("ask-unreachable", message)
                     .with_hint("new domains get no certificate until the endpoint responds")
@@ -36,7 +36,7 @@ fn query_bogus_domain(url: &str) -> PermissionDecision {
     let name = letters.collect::<String>() + ".invalid";
     let client = match PermissionClient::new(url) {
         Ok(client) => client,
-        Err(error) => return PermissionDecision::Silence(error),
+        Err(error) => return PermissionDecision::Unavailable(error),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime {
@@ -46,6 +46,6 @@ fn query_bogus_domain(url: &str) -> PermissionDecision {
             runtime.shutdown_background();
             response
         }
-        Err(error) => PermissionDecision::Silence(error.to_string()),
+        Err(error) => PermissionDecision::Unavailable(error.to_string()),
     }
 }

@@ -28,11 +28,11 @@ pub(crate) struct PermissionClient {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum PermissionDecision {
     /// One certificate is allowed for these domains.
-    Yes(Vec<String>),
+    Allowed(Vec<String>),
     /// Denied, with the response status.
-    No(u16),
+    Denied(u16),
     /// No usable response, with the reason.
-    Silence(String),
+    Unavailable(String),
 }
 
 /// The optional JSON body of a response that allows a domain.
@@ -90,11 +90,11 @@ impl PermissionClient {
         let request = Request::get(format!("{}{sign}domain={name}", self.url)).body("");
         let sent = match request {
             Ok(request) => self.client.send(request).await,
-            Err(error) => return PermissionDecision::Silence(error.to_string()),
+            Err(error) => return PermissionDecision::Unavailable(error.to_string()),
         };
         match sent {
             Ok(response) => parse_decision(name, &response),
-            Err(error) => PermissionDecision::Silence(error.to_string()),
+            Err(error) => PermissionDecision::Unavailable(error.to_string()),
         }
     }
 
@@ -120,15 +120,15 @@ fn parse_decision(name: &str, response: &BufferedHttpResponse) -> PermissionDeci
     let status = response.status.as_u16();
     match status {
         200..=299 => {}
-        300..=499 => return PermissionDecision::No(status),
-        _ => return PermissionDecision::Silence(format!("status {status}")),
+        300..=499 => return PermissionDecision::Denied(status),
+        _ => return PermissionDecision::Unavailable(format!("status {status}")),
     }
     if !is_json(&response.headers) {
-        return PermissionDecision::Yes(vec![name.to_owned()]);
+        return PermissionDecision::Allowed(vec![name.to_owned()]);
     }
     // Any other JSON allows just this domain.
     let Ok(AllowedNames { names }) = response.json() else {
-        return PermissionDecision::Yes(vec![name.to_owned()]);
+        return PermissionDecision::Allowed(vec![name.to_owned()]);
     };
     let mut known: Vec<String> = Vec::new();
     for listed in &names {
@@ -136,19 +136,19 @@ fn parse_decision(name: &str, response: &BufferedHttpResponse) -> PermissionDeci
             Some(listed) if known.contains(&listed) => {}
             Some(listed) => known.push(listed),
             None => {
-                return PermissionDecision::Silence(format!(
+                return PermissionDecision::Unavailable(format!(
                     "the response allows the invalid hostname {listed:?}"
                 ));
             }
         }
     }
     if !known.iter().any(|listed| listed == name) || known.len() > NAMES_MAX {
-        return PermissionDecision::Silence(format!(
+        return PermissionDecision::Unavailable(format!(
             "the response for {name} omits it or is too long: it lists {} hostnames",
             known.len()
         ));
     }
-    PermissionDecision::Yes(known)
+    PermissionDecision::Allowed(known)
 }
 
 fn is_json(headers: &HeaderMap) -> bool {
@@ -192,14 +192,14 @@ mod tests {
     async fn ask_endpoint_allows_domain_on_204_denies_on_302_or_404_and_fails_on_503() {
         let (asked, response) = ask("HTTP/1.1 204 No Content\r\n\r\n").await;
         assert_eq!(asked, "GET /allowed?key=1&domain=shop.example.com HTTP/1.1\r\n");
-        assert_eq!(response, PermissionDecision::Yes(vec!["shop.example.com".to_owned()]));
+        assert_eq!(response, PermissionDecision::Allowed(vec!["shop.example.com".to_owned()]));
         let moved = "HTTP/1.1 302 Found\r\nLocation: /yes\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(ask(moved).await.1, PermissionDecision::No(302));
+        assert_eq!(ask(moved).await.1, PermissionDecision::Denied(302));
         let refused = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(ask(refused).await.1, PermissionDecision::No(404));
+        assert_eq!(ask(refused).await.1, PermissionDecision::Denied(404));
         let failed = "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(ask(failed).await.1, PermissionDecision::Silence("status 503".to_owned()));
-        assert!(matches!(ask("").await.1, PermissionDecision::Silence(_)));
+        assert_eq!(ask(failed).await.1, PermissionDecision::Unavailable("status 503".to_owned()));
+        assert!(matches!(ask("").await.1, PermissionDecision::Unavailable(_)));
     }
 
     #[tokio::test]
@@ -207,12 +207,12 @@ mod tests {
         let both = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 47\r\n\r\n\
                     {\"names\": [\"Shop.example.com\", \"shop.example\"]}";
         let names = ["shop.example.com", "shop.example"].map(str::to_owned);
-        assert_eq!(ask(both).await.1, PermissionDecision::Yes(names.into()));
+        assert_eq!(ask(both).await.1, PermissionDecision::Allowed(names.into()));
         let other = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 27\r\n\r\n\
                      {\"names\": [\"blog.example\"]}";
-        assert!(matches!(ask(other).await.1, PermissionDecision::Silence(_)));
+        assert!(matches!(ask(other).await.1, PermissionDecision::Unavailable(_)));
         let all = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 40\r\n\r\n\
                    {\"names\": [\"shop.example.com\", \"*.com\"]}";
-        assert!(matches!(ask(all).await.1, PermissionDecision::Silence(_)));
+        assert!(matches!(ask(all).await.1, PermissionDecision::Unavailable(_)));
     }
 }

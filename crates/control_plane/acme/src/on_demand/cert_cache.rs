@@ -47,7 +47,7 @@ pub(crate) enum IssuerCommand {
     /// An operator deletes these domains.
     Forget(Vec<String>),
     /// An event from another node.
-    Heard(OnDemandEvent),
+    PeerEvent(OnDemandEvent),
 }
 
 type Waiter = oneshot::Sender<Arc<Certificate>>;

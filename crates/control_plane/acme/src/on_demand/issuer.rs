@@ -56,10 +56,10 @@ pub(crate) struct OnDemandIssuer {
 
 /// The kind of task that finished.
 enum FinishedTask {
-    Care,
-    News,
+    Maintenance,
+    PeerEvent,
     /// A lookup of this domain.
-    Name(Arc<str>),
+    Lookup(Arc<str>),
 }
 
 impl OnDemandIssuer {
@@ -106,7 +106,7 @@ impl OnDemandIssuer {
             let issuer = Rc::clone(&self);
             Box::pin(async move {
                 issuer.serve_waiters(&name).await;
-                FinishedTask::Name(name)
+                FinishedTask::Lookup(name)
             })
         };
         loop {
@@ -126,16 +126,16 @@ impl OnDemandIssuer {
                         self.orders.remove(&names);
                         self.announce(OnDemandEventKind::Forgotten, &names);
                     }
-                    IssuerCommand::Heard(news) => tasks.push(Box::pin(Rc::clone(&self).handle_peer_event(news))),
+                    IssuerCommand::PeerEvent(event) => tasks.push(Box::pin(Rc::clone(&self).handle_peer_event(event))),
                 },
                 Some(done) = tasks.next() => match done {
-                    FinishedTask::Care => tasks.push(Box::pin(Rc::clone(&self).run_maintenance())),
-                    FinishedTask::News => {}
+                    FinishedTask::Maintenance => tasks.push(Box::pin(Rc::clone(&self).run_maintenance())),
+                    FinishedTask::PeerEvent => {}
                     // A client arrived after the lookup was abandoned.
-                    FinishedTask::Name(name) if self.on_demand_cache.has_waiters(&name) && !self.orders.contains(&name) => {
+                    FinishedTask::Lookup(name) if self.on_demand_cache.has_waiters(&name) && !self.orders.contains(&name) => {
                         tasks.push(begin(name));
                     }
-                    FinishedTask::Name(name) => {
+                    FinishedTask::Lookup(name) => {
                         busy.remove(&name);
                     }
                 },
@@ -215,7 +215,7 @@ impl OnDemandIssuer {
                 self.orders.remove(&names);
             }
         }
-        FinishedTask::News
+        FinishedTask::PeerEvent
     }
 
     fn announce(&self, kind: OnDemandEventKind, names: &[String]) {
@@ -254,9 +254,9 @@ impl OnDemandIssuer {
             Some(questions) => questions,
         };
         Some(match questions.check(name, is_needed).await? {
-            PermissionDecision::Yes(names) => Ok(names),
-            PermissionDecision::No(status) => Err(DenialReason::Status(status)),
-            PermissionDecision::Silence(why) => {
+            PermissionDecision::Allowed(names) => Ok(names),
+            PermissionDecision::Denied(status) => Err(DenialReason::Status(status)),
+            PermissionDecision::Unavailable(why) => {
                 questions.log_failure(&self.resolver, &why);
                 Err(DenialReason::Silence)
             }

@@ -61,7 +61,7 @@ impl OnDemandIssuer {
         let next = Duration::from_secs(next.saturating_sub(unix_seconds(now)));
         tokio::time::sleep(MAINTENANCE_INTERVAL_MIN).await;
         let _ = timeout(next.min(MAINTENANCE_INTERVAL), self.schedule_changed.notified()).await;
-        FinishedTask::Care
+        FinishedTask::Maintenance
     }
 
     /// Returns `true` if this node is responsible for the certificate with these domains.
