@@ -177,16 +177,17 @@ impl CertificateManager {
 
         let is_new = replaces.is_none() && order_state.needs_new_order();
         let unplaced = issuer.filter(|_| replaces.is_none() && order_state.order.is_none());
-        let crowd = issuer
+        let hourly_limit = issuer
             .filter(|_| is_new)
             .and_then(|issuer| issuer.rate_limiter.check_hourly_limit(scan.now));
-        let crowd = crowd.map(|(until, why)| (until, OrderDelay::rate_limited(why)));
-        let pause =
+        let hourly_limit = hourly_limit.map(|(until, why)| (until, OrderDelay::rate_limited(why)));
+        let domain_limit =
             unplaced.and_then(|it| it.rate_limiter.check_domain_limit(&order_key.1, scan.now));
         let failure = IssuanceFailureKind::RateLimited.into();
-        let pause = pause.map(|(until, why)| (until, OrderDelay { reason: why, failure }));
-        let crowd = crowd.into_iter().chain(pause).max_by_key(|(until, _)| *until);
-        let earliest = crowd.as_ref().map_or(earliest, |(until, _)| earliest.max(*until));
+        let domain_limit =
+            domain_limit.map(|(until, why)| (until, OrderDelay { reason: why, failure }));
+        let limit = hourly_limit.into_iter().chain(domain_limit).max_by_key(|(until, _)| *until);
+        let earliest = limit.as_ref().map_or(earliest, |(until, _)| earliest.max(*until));
         let at = at.max(earliest);
 
         let is_running = self.running_orders.contains(&order_key);
@@ -201,7 +202,7 @@ impl CertificateManager {
                 .filter(|_| good.is_none())
                 .map(OrderDelay::rate_limited),
         };
-        let why = why.or_else(|| crowd.map(|(_, why)| why));
+        let why = why.or_else(|| limit.map(|(_, why)| why));
         // Until its turn, a node keeps the order, to respond to another node's challenge.
         let is_waiting_here = !is_running && turn.is_none_or(|turn| turn <= scan.now);
         if is_waiting_here
