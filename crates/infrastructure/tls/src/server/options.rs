@@ -208,7 +208,7 @@ impl CompiledOptions {
             config.cert_resolver = Arc::new(SniCertResolver {
                 certificates: Arc::clone(certificates),
                 is_sni_strict: self.is_sni_strict(),
-                ip_certificate: None,
+                fallback_certificate: None,
             });
             let quic = quic_config(&self.inputs.settings, &config);
             (Arc::new(config), quic)
@@ -246,8 +246,11 @@ fn build_config(
     let algorithms = wanted.resolve(&mut warnings)?;
     let verifier =
         client_auth::build_verifier(&options.client_auth, client_cas, revocation, &mut warnings)?;
-    let resolver =
-        SniCertResolver { certificates, is_sni_strict: options.sni_strict, ip_certificate: None };
+    let resolver = SniCertResolver {
+        certificates,
+        is_sni_strict: options.sni_strict,
+        fallback_certificate: None,
+    };
     let mut config = ServerConfig::builder_with_provider(algorithms.provider)
         .with_protocol_versions(&algorithms.versions)?
         .with_client_cert_verifier(Arc::clone(&verifier))

@@ -16,8 +16,9 @@ pub(super) struct SniCertResolver {
     pub(super) certificates: Arc<CertificateStore>,
     /// Whether to reject names without a matching certificate.
     pub(super) is_sni_strict: bool,
-    /// Replaces the default certificate. Selected by the address that the client connected to.
-    pub(super) ip_certificate: Option<Arc<CertifiedKey>>,
+    /// Replaces the default certificate for one connection: an on-demand certificate, or the one
+    /// for the address that the client connected to.
+    pub(super) fallback_certificate: Option<Arc<CertifiedKey>>,
 }
 
 impl ResolvesServerCert for SniCertResolver {
@@ -33,7 +34,7 @@ impl ResolvesServerCert for SniCertResolver {
         if let Some(certificate) = found {
             return Some(certificate.served_key());
         }
-        if let Some(key) = &self.ip_certificate {
+        if let Some(key) = &self.fallback_certificate {
             return Some(Arc::clone(key));
         }
         if self.is_sni_strict {

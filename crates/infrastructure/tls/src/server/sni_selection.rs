@@ -266,7 +266,7 @@ impl CompiledOptions {
         key: Option<Arc<CertifiedKey>>,
     ) -> ServerConfigSelection {
         let config = match key {
-            Some(key) => self.config_with_ip_certificate(config, key),
+            Some(key) => self.config_with_fallback(config, key),
             None => Arc::clone(config),
         };
         ServerConfigSelection::Options {
@@ -277,8 +277,8 @@ impl CompiledOptions {
     }
 
     /// Allocates per connection: a few hundred nanoseconds before a full handshake, and only for
-    /// clients without SNI when a certificate matches the address. A cache would need a lock.
-    fn config_with_ip_certificate(
+    /// on-demand hostnames, or when a certificate matches the address. A cache would need a lock.
+    fn config_with_fallback(
         &self,
         config: &ServerConfig,
         key: Arc<CertifiedKey>,
@@ -287,7 +287,7 @@ impl CompiledOptions {
         config.cert_resolver = Arc::new(SniCertResolver {
             certificates: Arc::clone(&self.certificates),
             is_sni_strict: self.is_sni_strict(),
-            ip_certificate: Some(key),
+            fallback_certificate: Some(key),
         });
         Arc::new(config)
     }
