@@ -10,7 +10,7 @@ use config::static_config::StaticConfiguration;
 use config_check::{container_proxy_args, load_config};
 use http::Request;
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::json;
+use serde_json::{Value, json};
 use util::shell;
 use util::terminal::escape_line;
 
@@ -147,7 +147,17 @@ pub(crate) fn reload(args: &Arguments) -> ExitCode {
     if !is_applied && format == OutputFormat::Text {
         return crate::print_error_lines(&message);
     }
-    format.print(&escape_line(&message), &json!({"reloaded": is_applied, "message": message}));
+    // An earlier release replies without a body.
+    let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let findings = body["findings"].as_array().cloned().unwrap_or_default();
+    let report = json!({"reloaded": is_applied, "message": message, "findings": findings});
+    format.print(&escape_line(&message), &report);
+    if format == OutputFormat::Text && !findings.is_empty() {
+        for text in findings.iter().filter_map(|finding| finding["text"].as_str()) {
+            crate::print_error(text);
+        }
+        crate::print_error("these parts of the dynamic configuration are not in effect");
+    }
     ExitCode::from(u8::from(!is_applied))
 }
 

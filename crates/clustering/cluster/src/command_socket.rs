@@ -157,7 +157,7 @@ async fn handle_command(
             handle_machine(cluster, Some(name), Some(body.into())).await
         }
         (&Method::POST, ["reload"]) => match cluster.request_reload().await {
-            Ok(()) => (StatusCode::OK, Bytes::new()),
+            Ok(body) => (StatusCode::OK, body.into()),
             Err(refused) => (StatusCode::CONFLICT, refused.into()),
         },
         (&Method::POST, ["nodes", name, "drain"]) => handle_drain(cluster, name, true).await,

@@ -174,8 +174,8 @@ pub struct Cluster {
     status_handler: Arc<OnceLock<StatusHandler>>,
 }
 
-/// A reload request. The sender waits for the result, which lists what was rejected.
-pub type ReloadRequest = oneshot::Sender<Result<(), String>>;
+/// A reload request. The sender waits for the body of the reply, or for what was rejected.
+pub type ReloadRequest = oneshot::Sender<Result<String, String>>;
 
 impl Cluster {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
@@ -316,7 +316,7 @@ impl Cluster {
         reloads
     }
 
-    async fn request_reload(&self) -> Result<(), String> {
+    async fn request_reload(&self) -> Result<String, String> {
         let sender = self.reload_sender.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (result_sender, result_receiver) = oneshot::channel();
         let no_receiver = || "this instance has nothing to reload".to_owned();

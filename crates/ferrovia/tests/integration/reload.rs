@@ -230,6 +230,32 @@ fn reload_command_reports_rejected_configuration() {
 }
 
 #[test]
+fn reload_command_prints_the_errors_of_dynamic_files_and_succeeds() {
+    let file = "http: {routers: {r: {rule: Host(`r`), service: noop@internal}}}";
+    let data = TempDir::new("data");
+    let settings = json!({"dataDir": data.path(), "providers": {"file": {"watch": false}}});
+    let site = ferrovia().settings(settings).routes(file).start();
+    let reload = |flags: &[&str]| {
+        let mut command = ferrovia_command();
+        command.args(["reload", "--configFile"]).arg(site.static_file()).args(flags);
+        command.output().expect("it runs")
+    };
+    eventually("the command reaches it", || reload(&[]).status.success());
+    let findings = || {
+        let output = reload(&["--json"]);
+        assert!(output.status.success());
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        report["findings"].to_string()
+    };
+    assert_eq!(findings(), "[]");
+    site.replace_file("broken.yml", "http: [");
+    eventually("the error is listed", || findings().contains("broken.yml"));
+    let output = reload(&[]);
+    assert!(output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("broken.yml"));
+}
+
+#[test]
 fn truncated_file_keeps_the_last_good_configuration() {
     let upstreams = Upstreams::start();
     let whole = upstreams.file("r", "a");
