@@ -1,5 +1,6 @@
 //! `ferrovia history`: lists and undoes the editor's changes through the command socket.
 
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -16,10 +17,11 @@ use crate::backup_commands::split_operand;
 use crate::output::{OutputFormat, format_table};
 
 pub(crate) fn list(args: &Arguments) -> ExitCode {
-    let history = match call(&args.static_flags, &HistoryCommand::List) {
-        Ok(history) => history,
-        Err(code) => return code,
-    };
+    let history =
+        match socket_path(&args.static_flags).and_then(|it| call(&it, &HistoryCommand::List)) {
+            Ok(history) => history,
+            Err(code) => return code,
+        };
     let row = |entry: &Value| {
         // Concurrent changes on two nodes can have the same number.
         let is_unique = items(&history).filter(|it| it["number"] == entry["number"]).count() == 1;
@@ -38,9 +40,22 @@ pub(crate) fn undo(args: &Arguments) -> ExitCode {
         Ok(split) => split,
         Err(message) => return crate::report_usage_error(args, &message),
     };
+    let socket = match socket_path(&flags) {
+        Ok(socket) => socket,
+        Err(code) => return code,
+    };
+    if let Some(effect) = lost_access_control(&socket, &entry) {
+        crate::print_error(&format!("warning: if you undo change {entry}, {effect}"));
+        let can_ask = OutputFormat::of(args) == OutputFormat::Text
+            && io::stdin().is_terminal()
+            && io::stderr().is_terminal();
+        if can_ask && !ask("Undo it? [y/N] ") {
+            return crate::print_error("nothing was changed");
+        }
+    }
     let confirm_open_api = args.is_set("confirm-open-api");
     let outcome =
-        match call(&flags, &HistoryCommand::Undo { entry: entry.clone(), confirm_open_api }) {
+        match call(&socket, &HistoryCommand::Undo { entry: entry.clone(), confirm_open_api }) {
             Ok(outcome) => outcome,
             Err(code) => return code,
         };
@@ -60,6 +75,22 @@ pub(crate) fn serve(cluster: &Cluster, editor: Arc<Editor>) {
     }));
 }
 
+/// Returns the effect of an undo that removes access control. If the preview fails, the undo says
+/// why, or the running process is an earlier release.
+fn lost_access_control(socket: &str, entry: &str) -> Option<String> {
+    let response = send(socket, &HistoryCommand::Preview { entry: entry.to_owned() }).ok()?;
+    let preview: Value = serde_json::from_slice(&response.body).ok()?;
+    let has_loss = items(&preview["routes"]["lostGuards"]).next().is_some();
+    has_loss.then(|| text(&preview["summary"]).to_owned())
+}
+
+fn ask(question: &str) -> bool {
+    eprint!("{question}");
+    let mut reply = String::new();
+    io::stdin().read_line(&mut reply).is_ok()
+        && matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+}
+
 fn describe(entry: &Value) -> String {
     // The running process may be an earlier build.
     let mut texts = ["headline", "description", "summary"].into_iter().map(|it| text(&entry[it]));
@@ -72,9 +103,9 @@ fn describe(entry: &Value) -> String {
 }
 
 /// Returns the node's response, or prints why it has failed.
-fn call(flags: &[String], command: &HistoryCommand) -> Result<Value, ExitCode> {
+fn call(socket: &str, command: &HistoryCommand) -> Result<Value, ExitCode> {
     let fail = |message: &str| crate::print_error(&format!("ferrovia history: {message}"));
-    let response = send(&socket_path(flags)?, command).map_err(|error| {
+    let response = send(socket, command).map_err(|error| {
         fail(&format!("{error}; check that Ferrovia is running with this configuration"))
     })?;
     if response.status == StatusCode::NOT_FOUND {

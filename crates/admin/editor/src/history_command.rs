@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::drafts::IfMatchHashes;
 use crate::error::EditorError;
+use crate::history::HistoryEntry;
 use crate::{Author, CallerRoute, Editor, editor_settings};
 
 /// A request on the command socket.
@@ -15,7 +16,14 @@ use crate::{Author, CallerRoute, Editor, editor_settings};
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum HistoryCommand {
     List,
-    Undo { entry: String, confirm_open_api: bool },
+    /// Returns what an undo would do.
+    Preview {
+        entry: String,
+    },
+    Undo {
+        entry: String,
+        confirm_open_api: bool,
+    },
 }
 
 impl HistoryCommand {
@@ -31,23 +39,37 @@ impl HistoryCommand {
         let configuration = Arc::clone(&editor.state.borrow().static_configuration);
         let (_, settings) = editor_settings(&configuration)
             .ok_or_else(|| EditorError::bad_request("this node has no api.editor"))?;
-        let Self::Undo { entry, confirm_open_api } = self else {
-            let entries = editor.history.list_with_diffs(&settings.folder)?;
-            return Ok(entries.iter().map(|entry| entry.to_json(true)).collect());
-        };
-        let committed = editor.change_latest(|| {
-            let entry = editor.history.find(entry)?;
-            let author = Author {
-                name: Some("command line"),
-                hosts: None,
-                client_ip: None,
-                route: &CallerRoute::default(),
-                reverted_entry: Some(&entry),
-                discarded_contents: None,
-                allows_api_exposure: *confirm_open_api,
-            };
-            editor.revert(&entry, &author, &IfMatchHashes::Any, settings)
-        })?;
-        editor.finish_commit(committed, settings)
+        let route = CallerRoute::default();
+        match self {
+            Self::List => {
+                let entries = editor.history.list_with_diffs(&settings.folder)?;
+                Ok(entries.iter().map(|entry| entry.to_json(true)).collect())
+            }
+            Self::Preview { entry } => {
+                let entry = editor.history.find(entry)?;
+                editor.preview_revert(&entry, &command_author(&entry, &route), settings)
+            }
+            Self::Undo { entry, confirm_open_api } => {
+                let committed = editor.change_latest(|| {
+                    let entry = editor.history.find(entry)?;
+                    let mut author = command_author(&entry, &route);
+                    author.allows_api_exposure = *confirm_open_api;
+                    editor.revert(&entry, &author, &IfMatchHashes::Any, settings)
+                })?;
+                editor.finish_commit(committed, settings)
+            }
+        }
+    }
+}
+
+fn command_author<'a>(entry: &'a HistoryEntry, route: &'a CallerRoute) -> Author<'a> {
+    Author {
+        name: Some("command line"),
+        hosts: None,
+        client_ip: None,
+        route,
+        reverted_entry: Some(entry),
+        discarded_contents: None,
+        allows_api_exposure: false,
     }
 }

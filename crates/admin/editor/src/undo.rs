@@ -24,10 +24,18 @@ impl Editor {
         settings: &Settings,
     ) -> Result<Value, EditorError> {
         let entry = self.history.find(number)?;
-        let author = Author::new(principal, request, Some(&entry));
-        let fold = |file: &str, text: &str| self.fold_for_undo(&entry, file, text);
-        let files = draft_undo(&entry, &author, &IfMatchHashes::Any, settings, &fold)?;
-        self.preview_files(&files, &author)
+        self.preview_revert(&entry, &Author::new(principal, request, Some(&entry)), settings)
+    }
+
+    pub(crate) fn preview_revert(
+        &self,
+        entry: &HistoryEntry,
+        author: &Author<'_>,
+        settings: &Settings,
+    ) -> Result<Value, EditorError> {
+        let fold = |file: &str, text: &str| self.fold_for_undo(entry, file, text);
+        let files = draft_undo(entry, author, &IfMatchHashes::Any, settings, &fold)?;
+        self.preview_files(&files, author)
     }
 
     /// Folds a large file, unless the undo needs folded lines to find its place.

@@ -30,7 +30,8 @@ const UNDO: Command = Command {
     summary: "Undo one change",
     description: &[
         "Undoes one change, with the dashboard's checks. It fails if the same lines have changed \
-         since, or if the result has new errors.",
+         since, or if the result has new errors. If it removes access control, it says so first, and \
+         asks on a terminal.",
     ],
     operands: "<number>",
     flags: &[

@@ -1,5 +1,7 @@
 //! `ferrovia history`.
 
+use std::process::Command;
+
 use serde_json::{Value, json};
 
 use super::{HASH, SHOP, Stage};
@@ -54,4 +56,30 @@ fn undo_command_adds_no_error_and_opens_the_api_only_when_confirmed() {
     check_refused(&stage, "undo 1", "adds errors");
     check_refused(&stage, "undo 2", "--confirm-open-api");
     run(&stage, "undo 2 --confirm-open-api").expect("an undo");
+}
+
+#[test]
+fn undo_command_asks_on_a_terminal_before_it_removes_a_login() {
+    let Some(_) = testkit::require_program("script") else { return };
+    let stage = Stage::with_token(&[("r.yml", SHOP)]);
+    let login = json!({"basicAuth": {"users": [format!("kim:{HASH}")]}});
+    stage.applied(json!([{"path": ["http", "middlewares", "login"], "value": login}]));
+    stage.applied(json!([{"path": ["http", "routers", "r", "middlewares"], "value": ["login"]}]));
+    let on_terminal = |reply: &str| {
+        let undo = r#""$PROGRAM" history undo 2 --configFile="$CONFIG""#;
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"echo "$1" | script -qec "$2" /dev/null"#, "sh", reply, undo]);
+        command
+            .env("PROGRAM", ferrovia_command().get_program())
+            .env("CONFIG", stage.0.static_file());
+        let output = command.output().expect("the command starts");
+        let text = String::from_utf8_lossy(&output.stdout);
+        let (warning, _) = text.split_once("Undo it?").unwrap_or_else(|| panic!("{text}"));
+        assert!(warning.contains("loses access control (login@file)"), "{text}");
+        output.status.success()
+    };
+    assert!(!on_terminal(""));
+    assert_eq!(stage.0.get("r", "/").0, "401");
+    assert!(on_terminal("y"));
+    assert_eq!(stage.0.get("r", "/").0, "200");
 }
