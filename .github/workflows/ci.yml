@@ -39,6 +39,6 @@ jobs:
       - name: Install the linters and the test runner
         run: |
           rustup component add clippy rustfmt
-          micromamba create -q -y -p /opt/nextest -c conda-forge cargo-nextest
+          micromamba create -q -y -p /opt/nextest -c conda-forge "cargo-nextest=0.9.132"
           ln -s /opt/nextest/bin/cargo-nextest /usr/local/bin/
       - run: .ci/run

@@ -42,8 +42,7 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
-      - run: micromamba create -q -y -p /opt/deny -c conda-forge cargo-deny
-      - run: /opt/deny/bin/cargo-deny --locked check advisories
+      - run: scripts/deny --locked check advisories
 
   build:
     needs: check
