@@ -20,10 +20,12 @@ jobs:
     timeout-minutes: 150
     # The tests install Debian packages, create namespaces and start container engines. Those
     # engines cannot keep their data on the container's overlay file system, so /tmp is a volume.
+    # On cgroup v2, nested kubelets get a memory controller only in the host's cgroup namespace.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --shm-size=1g --volume /tmp
+      options: --privileged --init --cgroupns=host --shm-size=1g --volume /tmp
     steps:
+      - run: df -h . /tmp
       - uses: actions/checkout@v5
         with:
           # The version and the release notes come from tags and history.
@@ -42,3 +44,6 @@ jobs:
           micromamba create -q -y -p /opt/nextest -c conda-forge "cargo-nextest=0.9.132"
           ln -s /opt/nextest/bin/cargo-nextest /usr/local/bin/
       - run: .ci/run
+      - name: Free disk space
+        if: always()
+        run: df -h . /tmp

@@ -15,6 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
+      - run: df -h . /tmp
       - uses: actions/checkout@v5
         with:
           # The version comes from the tag.
@@ -27,3 +28,6 @@ jobs:
         env:
           REGISTRY_USER: ${{ github.actor }}
           REGISTRY_PASSWORD: ${{ github.token }}
+      - name: Free disk space
+        if: always()
+        run: df -h . /tmp

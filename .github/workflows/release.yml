@@ -1,5 +1,5 @@
 # Turns a tag into a draft release. Publishing that draft starts publish.yml.
-# Started by hand on a branch, it only attaches the files to the run.
+# Started by hand, it builds everything, and only attaches the files to the run.
 name: Release
 
 on:
@@ -15,6 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
+      - run: df -h . /tmp
       - uses: actions/checkout@v5
         with:
           # The version and the release notes come from tags and history.
@@ -22,6 +23,9 @@ jobs:
           persist-credentials: false
       - if: github.ref_type == 'tag'
         run: scripts/publish check
+      - name: Free disk space
+        if: always()
+        run: df -h . /tmp
 
   tests:
     needs: check
@@ -34,6 +38,7 @@ jobs:
     timeout-minutes: 20
     container: rust:1.95-bookworm
     steps:
+      - run: df -h . /tmp
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -43,6 +48,9 @@ jobs:
           init-shell: none
           generate-run-shell: false
       - run: scripts/deny --locked check advisories
+      - name: Free disk space
+        if: always()
+        run: df -h . /tmp
 
   build:
     needs: check
@@ -59,6 +67,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --init
     steps:
+      - run: df -h . /tmp
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
@@ -75,9 +84,12 @@ jobs:
           name: build-${{ matrix.architecture }}
           path: target/release-page
           if-no-files-found: error
+      - name: Free disk space
+        if: always()
+        run: df -h . /tmp
 
   draft:
-    if: github.ref_type == 'tag'
+    if: github.event_name == 'push'
     needs: [tests, advisories, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -86,6 +98,7 @@ jobs:
       contents: write
       id-token: write
     steps:
+      - run: df -h . /tmp
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
@@ -103,3 +116,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
           PROVENANCE: ${{ steps.provenance.outputs.bundle-path }}
+      - name: Free disk space
+        if: always()
+        run: df -h . /tmp

@@ -32,6 +32,7 @@ jobs:
       # Each run has its own million seeds.
       SEED: ${{ github.run_number }}000000
     steps:
+      - run: df -h . /tmp
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -51,3 +52,6 @@ jobs:
           name: fuzz-artifacts
           path: .fuzz/artifacts
           include-hidden-files: true
+      - name: Free disk space
+        if: always()
+        run: df -h . /tmp
