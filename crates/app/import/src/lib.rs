@@ -79,6 +79,8 @@ pub struct ImportResult {
     pub format: SourceFormat,
     pub report: ImportReport,
     pub files: Vec<GeneratedFile>,
+    /// The addresses of the imported entry points.
+    pub listen_addresses: Vec<String>,
 }
 
 /// Returns the directory against which nginx resolves relative includes.
@@ -157,5 +159,8 @@ pub fn import(
     report.has_no_routers = model.rules.is_empty();
     files.borrow().invalid_lines().for_each(|span| report.mark_invalid_bytes(span));
     report.mark_comments(&files.borrow());
-    Ok(ImportResult { format, report, files: writer::generate_files(model, settings.main_file) })
+    let listen_addresses =
+        model.listeners.iter().map(|it| invalid_utf8::to_lossy(&it.address)).collect();
+    let files = writer::generate_files(model, settings.main_file);
+    Ok(ImportResult { format, report, files, listen_addresses })
 }

@@ -153,7 +153,7 @@ impl ImportOutput {
             true => crate::print_json(&self.render_json(report)),
             false => crate::print_output(&render::render_text(self, &options.main_file, report)),
         };
-        let broken = validate::find_errors(&self.import.files);
+        let broken = validate::find_errors(&self.import.files, &self.import.listen_addresses);
         if !broken.is_empty() {
             let lines = broken.iter().map(|line| format!("error: {}\n", escape_line(line)));
             let advice = "fix these errors before using this configuration: other routers would \

@@ -102,7 +102,9 @@ pub(super) fn verdict(
     if verification.is_some_and(VerificationReport::has_bypass) {
         return broken("it allows requests that were denied");
     }
-    if let Some(error) = validate::find_errors(&translated.import.files).first() {
+    let errors =
+        validate::find_errors(&translated.import.files, &translated.import.listen_addresses);
+    if let Some(error) = errors.first() {
         return broken(&format!("the generated configuration has errors ({error})"));
     }
     match report.verdict() {

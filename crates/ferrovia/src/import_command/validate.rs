@@ -14,7 +14,7 @@ use util::url::{UrlParts, split_host_port};
 
 /// Returns parse errors, invalid ports and middlewares, and routers with an invalid rule or a
 /// missing service.
-pub(super) fn find_errors(files: &[GeneratedFile]) -> Vec<String> {
+pub(super) fn find_errors(files: &[GeneratedFile], listen_addresses: &[String]) -> Vec<String> {
     let (mut found, mut decoded) = (Vec::new(), Vec::new());
     for file in files.iter().filter(|file| file.path.starts_with("dynamic/")) {
         // The files are templates, and this escape is the only template syntax that the import
@@ -25,12 +25,7 @@ pub(super) fn find_errors(files: &[GeneratedFile]) -> Vec<String> {
             Err(error) => found.push(format!("{}: {}", file.path, error.message)),
         }
     }
-    for file in files.iter().filter(|file| file.path == "ferrovia.yml") {
-        let addresses = file.text.lines().filter_map(|it| it.strip_prefix("    address: "));
-        let addresses =
-            addresses.map(|it| it.split(" #").next().unwrap_or(it).trim().trim_matches('"'));
-        found.extend(addresses.filter_map(|address| entry_point_error(&file.path, address)));
-    }
+    found.extend(listen_addresses.iter().filter_map(|address| entry_point_error(address)));
     let services = |kind| -> BTreeSet<&str> {
         let names = decoded.iter().flat_map(|file| file.configuration.names(kind));
         names.map(String::as_str).collect()
@@ -123,9 +118,9 @@ fn server_errors(file: &DecodedConfig) -> Vec<String> {
     addresses.filter_map(|it| port_error(file.file(), it)).collect()
 }
 
-fn entry_point_error(file: &str, address: &str) -> Option<String> {
+fn entry_point_error(address: &str) -> Option<String> {
     let entry_point = EntryPoint { address: address.to_owned(), ..EntryPoint::default() };
-    entry_point.listen_address().err().map(|problem| format!("{file}: {problem}"))
+    entry_point.listen_address().err().map(|problem| format!("ferrovia.yml: {problem}"))
 }
 
 fn port_error(file: &str, address: &str) -> Option<String> {
@@ -158,7 +153,8 @@ mod tests {
             is_secret: false,
         };
         let shared = "http: {services: {web: {loadBalancer: {servers: [{url: \"http://a\"}]}}}}";
-        let found = find_errors(&[file("dynamic/a.yml", text), file("dynamic/shared.yml", shared)]);
+        let found =
+            find_errors(&[file("dynamic/a.yml", text), file("dynamic/shared.yml", shared)], &[]);
         match expected {
             Some(words) => assert!(found.len() == 1 && found[0].contains(words), "{found:?}"),
             None => assert_eq!(found, [""; 0]),
@@ -186,9 +182,8 @@ mod tests {
     #[test]
     fn entry_point_with_2001_ports_is_valid_but_one_with_65535_is_an_error() {
         for (ports, error_count) in [("3000-5000", 0), ("1-65535", 1)] {
-            let text = format!("entryPoints:\n  a:\n    address: \"0.0.0.0:{ports}\"\n");
-            let file = GeneratedFile { path: "ferrovia.yml".into(), text, is_secret: false };
-            assert_eq!(find_errors(&[file]).len(), error_count, "{ports}");
+            let addresses = [format!("0.0.0.0:{ports}")];
+            assert_eq!(find_errors(&[], &addresses).len(), error_count, "{ports}");
         }
     }
 }
