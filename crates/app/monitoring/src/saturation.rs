@@ -25,7 +25,8 @@ pub fn publish_initial_limit(configuration: &StaticConfiguration) {
 /// Starts the thread that keeps the tables of clients within their share of the memory limit.
 pub fn start_table_trimmer() -> std::io::Result<()> {
     let Some(trimmer) = util::table_budget::TableTrimmer::take() else { return Ok(()) };
-    std::thread::Builder::new().name("table-trimmer".to_owned()).spawn(|| trimmer.run()).map(drop)
+    let thread = std::thread::Builder::new().name("table-trimmer".to_owned());
+    system::spawn_without_control_signals(|| thread.spawn(|| trimmer.run())).map(drop)
 }
 
 /// Applies the static configuration, at startup and at each reload.

@@ -51,7 +51,7 @@ pub use sockets::{
     enlarge_receive_buffer, enlarge_send_buffer, interface_index, is_per_connection_error,
 };
 
-use nix::sys::signal::SigSet;
+use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Raises the open file limit to the hard limit, as Go programs do. The default is usually 1,024,
@@ -88,6 +88,17 @@ pub fn can_create_files_in(directory: &std::path::Path) -> bool {
 pub fn control_signals() -> SigSet {
     use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2};
     [SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2].into_iter().collect()
+}
+
+/// Runs `spawn`, so that the threads that it starts never handle a control signal.
+///
+/// Use it for a thread that may outlive the server: `exec` would kill it inside the handler, and the
+/// signal would be lost. Such a thread must start no process, which would inherit the mask.
+pub fn spawn_without_control_signals<T>(spawn: impl FnOnce() -> T) -> T {
+    let previous = control_signals().thread_swap_mask(SigmaskHow::SIG_BLOCK);
+    let spawned = spawn();
+    let _ = previous.and_then(|mask| mask.thread_set_mask());
+    spawned
 }
 
 /// Returns the effective user and group IDs.

@@ -249,15 +249,39 @@ fn back_to_back_upgrades_all_succeed() {
 /// SIGQUIT as it does for starting a thread.
 fn becomes_keeper(first: u32) -> bool {
     let status = fs::read_to_string(format!("/proc/{first}/status")).unwrap_or_default();
+    blocks(&status, Signal::TERM) && !blocks(&status, Signal::QUIT) || is_keeper(first)
+}
+
+/// Tells from the `status` file of a thread whether it blocks a signal.
+fn blocks(status: &str, signal: Signal) -> bool {
     let blocked = status.lines().find_map(|line| line.strip_prefix("SigBlk:"));
     let blocked = blocked.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    let blocks = |signal: Signal| blocked >> (signal.as_raw() - 1) & 1 == 1;
-    blocks(Signal::TERM) && !blocks(Signal::QUIT) || is_keeper(first)
+    blocked >> (signal.as_raw() - 1) & 1 == 1
 }
 
 fn is_keeper(first: u32) -> bool {
     let variables = fs::read(format!("/proc/{first}/environ")).unwrap_or_default();
     String::from_utf8_lossy(&variables).contains("FERROVIA_SUPERVISES=")
+}
+
+#[test]
+fn threads_that_outlive_the_server_handle_no_signal() {
+    if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
+        return;
+    }
+    let site = Site::prepare();
+    let proxy = site.start();
+    for name in ["log", "table-trimmer", "memory"] {
+        let blocks_signals = || {
+            let threads = fs::read_dir(format!("/proc/{}/task", proxy.pid())).expect("threads");
+            let mut statuses = threads
+                .flatten()
+                .filter_map(|it| fs::read_to_string(it.path().join("status")).ok());
+            statuses
+                .any(|it| it.starts_with(&format!("Name:\t{name}\n")) && blocks(&it, Signal::TERM))
+        };
+        eventually_within(name, TIMEOUT, blocks_signals);
+    }
 }
 
 #[test]

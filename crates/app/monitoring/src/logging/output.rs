@@ -71,11 +71,9 @@ impl LogWriter {
         });
         let (output, receiver) = Self::new(settings);
         let queued_bytes = Arc::clone(&output.queued_bytes);
-        thread::Builder::new().name("log".to_owned()).spawn(move || {
-            // This thread lives until `exec`, and a signal that it handled then would be lost.
-            let _ = system::control_signals().thread_block();
-            run_writer(destination, &receiver, &queued_bytes);
-        })?;
+        let run = move || run_writer(destination, &receiver, &queued_bytes);
+        let thread = thread::Builder::new().name("log".to_owned());
+        system::spawn_without_control_signals(|| thread.spawn(run))?;
         Ok(output)
     }
 
@@ -168,7 +166,8 @@ impl OutputSettings {
 }
 
 fn open_log_file(path: &Path, rotation: Option<Rotation>) -> io::Result<LogFile> {
-    LogFile::open(path, rotation).map_err(|error| {
+    // A file with rotation has a cleanup thread.
+    system::spawn_without_control_signals(|| LogFile::open(path, rotation)).map_err(|error| {
         let (name, hint) = (path.display().to_string(), permission_hint::for_error(&error));
         io::Error::new(error.kind(), format!("failed to open log file {name:?}: {error}{hint}"))
     })

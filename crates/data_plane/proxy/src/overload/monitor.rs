@@ -35,7 +35,9 @@ pub(crate) fn configure(workers: &Arc<WorkerPool>, limit: Option<u64>) -> io::Re
         tracing::warn!("core.memoryLimit only sizes pools: measuring memory needs Linux's /proc");
     }
     let weak = Arc::downgrade(workers);
-    let spawned = thread::Builder::new().name("memory".into()).spawn(move || monitor.run(&weak))?;
+    let thread = thread::Builder::new().name("memory".into());
+    let spawned =
+        system::spawn_without_control_signals(|| thread.spawn(move || monitor.run(&weak)))?;
     let _ = workers.overload.monitor.set(spawned.thread().clone());
     Ok(())
 }
