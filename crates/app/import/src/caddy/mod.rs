@@ -69,7 +69,8 @@ struct GlobalOptions {
     https_port: String,
     /// The default bind addresses of sites.
     default_bind_addresses: Vec<String>,
-    has_https: bool,
+    /// Whether sites without a certificate file get a certificate.
+    automates_certificates: bool,
     redirects_to_https: bool,
     uses_internal_ca: bool,
 }
@@ -155,7 +156,7 @@ fn new_reader<'a>(
             http_port: "80".to_owned(),
             https_port: "443".to_owned(),
             default_bind_addresses: Vec::new(),
-            has_https: true,
+            automates_certificates: true,
             redirects_to_https: true,
             uses_internal_ca: false,
         },
@@ -209,7 +210,7 @@ impl Reader<'_> {
                 "http_port" => self.global.http_port = value,
                 "https_port" => self.global.https_port = value,
                 "auto_https" => {
-                    self.global.has_https = value != "off";
+                    self.global.automates_certificates = value != "off" && value != "disable_certs";
                     self.global.redirects_to_https =
                         value == "ignore_loaded_certs" || value == "disable_certs";
                 }

@@ -152,8 +152,8 @@ impl Reader<'_> {
                     ("http", _) => false,
                     ("https", _) => true,
                     (_, port) if port == self.global.http_port => false,
-                    (_, port) if port == self.global.https_port => has_tls || !host.is_empty(),
-                    _ => self.global.has_https && (!host.is_empty() || has_tls),
+                    // `auto_https off` changes no protocol.
+                    _ => has_tls || !host.is_empty(),
                 };
                 let default = if is_tls { &self.global.https_port } else { &self.global.http_port };
                 let port = if port.is_empty() { default } else { port };

@@ -76,6 +76,9 @@ impl Reader<'_> {
         if is_on_demand && !self.global.uses_internal_ca {
             return settings(Some(self.ensure_resolver(&dns, &email, &ca, &ask)));
         }
+        if !self.global.automates_certificates {
+            return settings(None);
+        }
         if self.global.uses_internal_ca || hosts.iter().all(|host| is_internal_hostname(host)) {
             self.report_internal_ca(lines().next().map_or(&site.span, |line| &line.span));
             return settings(None);

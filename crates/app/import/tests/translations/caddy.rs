@@ -336,3 +336,13 @@ fn tls_sites_get_an_sni_strict_hint() {
     assert!(!is_reported("http://a.org {\n respond a\n}\n"));
     translated("{\n default_sni a.org\n}\na.org {\n respond a\n}\n").line(2, LineOutcome::Close);
 }
+
+#[test]
+fn auto_https_off_keeps_tls_and_orders_no_certificate() {
+    let tls = "tls /c.pem /k.pem {\n  client_auth {\n   trusted_ca_cert_file /ca.pem\n  }\n }";
+    let sites = format!("a.org {{\n {tls}\n respond a\n}}\nb.org {{\n respond b\n}}\n");
+    translated(&format!("{{\n auto_https off\n}}\n{sites}"))
+        .has(&[":443", "options: a.org-clients", "/ca.pem"])
+        .lacks(":80\"")
+        .lacks("certResolver");
+}
