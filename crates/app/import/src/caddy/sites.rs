@@ -1,5 +1,6 @@
 //! Translates sites: addresses, certificates and the HTTP to HTTPS redirect.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use config::dynamic::RouterTls;
@@ -35,6 +36,28 @@ struct SiteBinding<'a> {
     listener_index: usize,
     hosts: Vec<String>,
     path: String,
+}
+
+/// The order in which Caddy tries sites.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum SitePrecedence {
+    Exact,
+    /// With the length of the site's longest host.
+    Wildcard(Reverse<usize>),
+    CatchAll,
+}
+
+impl SiteBinding<'_> {
+    fn precedence(&self) -> SitePrecedence {
+        if self.hosts.iter().any(String::is_empty) {
+            return SitePrecedence::CatchAll;
+        }
+        if !self.hosts.iter().any(|host| host.contains('*')) {
+            return SitePrecedence::Exact;
+        }
+        let lengths = self.hosts.iter().map(|host| host.replace('*', "").len());
+        SitePrecedence::Wildcard(Reverse(lengths.max().unwrap_or(0)))
+    }
 }
 
 impl Reader<'_> {
@@ -88,15 +111,7 @@ impl Reader<'_> {
                 }
             }
         }
-        // Exact names first, then wildcards, then catch-all sites.
-        jobs.sort_by_key(|job| {
-            let rank = |host: &String| match host.as_str() {
-                "" => 2,
-                host if host.contains('*') => 1,
-                _ => 0,
-            };
-            (job.hosts.iter().map(rank).max(), std::cmp::Reverse(job.path.len()))
-        });
+        jobs.sort_by_key(|job| (job.precedence(), Reverse(job.path.len())));
         for index in 0..jobs.len() {
             self.translate_site(&jobs[index], &jobs[index + 1..]);
         }

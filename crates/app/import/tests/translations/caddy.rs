@@ -346,3 +346,10 @@ fn auto_https_off_keeps_tls_and_orders_no_certificate() {
         .lacks(":80\"")
         .lacks("certResolver");
 }
+
+#[test]
+fn among_wildcard_sites_the_longest_host_comes_first() {
+    let open = "http://*.a.org {\n reverse_proxy open:80\n}\n";
+    let admin = "http://admin.a.org, http://*.admin.a.org {\n reverse_proxy closed:80\n}\n";
+    translated(&format!("{open}{admin}")).has(&["service: closed", "service: open"]);
+}
