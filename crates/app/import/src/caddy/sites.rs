@@ -74,7 +74,7 @@ impl Reader<'_> {
             .map(crate::ip_family::trusted_range)
             .collect();
         let mut jobs: Vec<SiteBinding<'_>> = Vec::new();
-        let mut redirected = BTreeMap::new();
+        let mut redirected: BTreeMap<String, Vec<(Address, &Directive)>> = BTreeMap::new();
         for site in directives {
             let name = site.name();
             // A named route runs only through `invoke`, which is denied.
@@ -94,7 +94,8 @@ impl Reader<'_> {
             self.report.mark_equivalent(&site.span, &["http.routers.*.rule"]);
             for address in self.parse_site_addresses(site) {
                 if self.global.redirects_to_https && address.is_tls && !address.host.is_empty() {
-                    redirected.entry(address.bind_address.clone()).or_insert(&site.span);
+                    let sites = redirected.entry(address.bind_address.clone()).or_default();
+                    sites.push((address.clone(), site));
                 }
                 let listen_socket = self.ensure_listener(&address, &site.span);
                 let is_same = |job: &&mut SiteBinding<'_>| {
@@ -112,11 +113,20 @@ impl Reader<'_> {
             }
         }
         jobs.sort_by_key(|job| (job.precedence(), Reverse(job.path.len())));
-        for index in 0..jobs.len() {
+        let named_count = jobs.partition_point(|job| job.precedence() != SitePrecedence::CatchAll);
+        for index in 0..named_count {
             self.translate_site(&jobs[index], &jobs[index + 1..]);
         }
-        for (interface, span) in redirected {
-            self.add_https_redirects(&interface, span);
+        for (interface, sites) in &redirected {
+            self.redirect_named_hosts(interface, sites, &jobs[named_count..]);
+        }
+        for index in named_count..jobs.len() {
+            self.translate_site(&jobs[index], &jobs[index + 1..]);
+        }
+        let https_port = self.global.https_port.clone();
+        for (interface, sites) in &redirected {
+            let Some((_, site)) = sites.first() else { continue };
+            self.add_https_redirect(interface, Condition::Always, &https_port, &site.span);
         }
         for number in 0..self.model.listeners.len() {
             let server = self.server_options_for(&self.model.listeners[number].address);
@@ -303,18 +313,59 @@ impl Reader<'_> {
         }
     }
 
-    /// Redirects every host that has no HTTP site to HTTPS.
-    fn add_https_redirects(&mut self, interface: &str, span: &SourceSpan) {
+    /// Redirects the hosts of HTTPS sites, if the redirect for all other hosts cannot: a catch-all
+    /// site precedes it, or a site has another port.
+    fn redirect_named_hosts(
+        &mut self,
+        interface: &str,
+        sites: &[(Address, &Directive)],
+        catch_alls: &[SiteBinding<'_>],
+    ) {
+        // Caddy has these redirects only if it manages some certificate.
+        let loads_certificate = |site: &Directive| {
+            site.find_line("tls").is_some_and(|it| it.peek_arguments().len() == 2)
+        };
+        if !self.global.automates_certificates
+            || sites.iter().all(|(_, site)| loads_certificate(site))
+        {
+            return;
+        }
+        let http_address = format!("{interface}:{}", self.global.http_port);
+        let has_catch_all = catch_alls
+            .iter()
+            .any(|it| self.model.listeners[it.listener_index].address == http_address);
+        let (usual, others): (Vec<_>, Vec<_>) =
+            sites.iter().partition(|(address, _)| address.port == self.global.https_port);
+        if !has_catch_all && others.is_empty() {
+            return;
+        }
+        for (address, site) in usual.into_iter().chain(others) {
+            self.add_https_redirect(
+                interface,
+                Condition::host(&address.host),
+                &address.port,
+                &site.span,
+            );
+        }
+    }
+
+    /// Redirects the HTTP requests that match `condition` and no earlier site to HTTPS on `port`.
+    fn add_https_redirect(
+        &mut self,
+        interface: &str,
+        condition: Condition,
+        port: &str,
+        span: &SourceSpan,
+    ) {
         let address = format!("{interface}:{}", self.global.http_port);
         let listen_socket = self.model.ensure_listener("http", &address, span);
         if self.model.listeners[listen_socket].is_tls {
             return;
         }
-        let port =
-            if self.global.https_port == "443" { "" } else { &self.global.https_port }.to_owned();
-        let steps = [MiddlewareStep::https_redirect(true, &port, span)];
+        let port = if port == "443" { "" } else { port };
+        let steps = [MiddlewareStep::https_redirect(true, port, span)];
         let listen_sockets = [listen_socket];
-        let (site, name, condition) = ("https", "to-https", Condition::Always);
+        let (site, name) = ("https", "to-https");
         let draft =
             RuleDraft { site, name, span, listener_indexes: &listen_sockets, condition, tls: None };
         self.model.add_rule(draft, &steps, crate::rule_flattening::NOOP_SERVICE);

@@ -353,3 +353,11 @@ fn among_wildcard_sites_the_longest_host_comes_first() {
     let admin = "http://admin.a.org, http://*.admin.a.org {\n reverse_proxy closed:80\n}\n";
     translated(&format!("{open}{admin}")).has(&["service: closed", "service: open"]);
 }
+
+#[test]
+fn https_site_is_redirected_before_a_catch_all_and_to_its_own_port() {
+    translated(":80 {\n reverse_proxy rest:80\n}\na.org {\n reverse_proxy a:80\n}\n")
+        .has(&["Host(`a.org`)\n      priority: 30\n      entryPoints: [http]", "[to-https]"])
+        .has(&["priority: 20\n      entryPoints: [http]\n      service: rest"]);
+    translated("a.org:8443 {\n reverse_proxy a:80\n}\n").mentions("port: \"8443\"");
+}
