@@ -27,8 +27,8 @@ pub(super) struct BlockContext {
     pub(super) try_files: Vec<String>,
     /// `try_files` rewrites or denies every path that has no file.
     pub(super) requires_existing_file: bool,
-    /// Whether a `file_server` without a matcher serves the remaining requests.
-    pub(super) has_file_server: bool,
+    /// The `file_server` without a matcher that serves the remaining requests.
+    pub(super) file_server: Option<Directive>,
     /// The regex of the enclosing matcher, unless the path may have changed since.
     pub(super) captures: Option<PathCaptures>,
 }
@@ -64,7 +64,9 @@ impl Reader<'_> {
                     let root = self.parse_template(root).as_constant().unwrap_or(root).to_owned();
                     roots.push((matched.condition.clone(), root));
                 }
-                "file_server" => context.has_file_server |= matched.condition == Condition::Always,
+                "file_server" if matched.condition == Condition::Always => {
+                    context.file_server = Some((*line).clone());
+                }
                 _ => {}
             }
         }

@@ -27,7 +27,7 @@ impl Reader<'_> {
             absolute_redirects: true,
             ..Default::default()
         };
-        let mut hidden = Vec::new();
+        let hidden = hide_patterns(line);
         for inner in line.lines() {
             self.report.mark_equivalent(&inner.span, &["http.services.*.files"]);
 
@@ -39,13 +39,7 @@ impl Reader<'_> {
                     let words = if words.is_empty() { vec!["br", "zstd", "gzip"] } else { words };
                     options.precompressed = to_strings(words);
                 }
-                "hide" => hidden.extend(
-                    inner
-                        .consume_arguments()
-                        .into_iter()
-                        .map(|word| (word.to_owned(), &inner.span)),
-                ),
-                "root" => {}
+                "hide" | "root" => {}
                 _ => self.report_approximate(inner, "the option has no equivalent"),
             }
         }
@@ -143,4 +137,13 @@ impl Reader<'_> {
         hidden.extend(own.filter(|rest| rest.starts_with('/')).map(str::to_owned));
         Some(hidden)
     }
+}
+
+/// Returns the `hide` patterns of a `file_server`, each with its line.
+pub(super) fn hide_patterns(file_server: &Directive) -> Vec<(String, &SourceSpan)> {
+    let mut patterns = Vec::new();
+    for line in file_server.lines().iter().filter(|line| line.name() == "hide") {
+        patterns.extend(line.consume_arguments().iter().map(|it| ((*it).to_owned(), &line.span)));
+    }
+    patterns
 }

@@ -5,6 +5,7 @@ use config::dynamic::{FastCgi, FileServer, Named, ServersLoadBalancer, Service};
 use crate::caddy::Reader;
 use crate::caddy::balancer::{Balancer, selects_servers};
 use crate::caddy::directives::BlockContext;
+use crate::caddy::file_server::hide_patterns;
 use crate::caddy::parse::Directive;
 use crate::condition::Condition;
 use crate::middleware_steps::MiddlewareStep;
@@ -23,13 +24,14 @@ impl Reader<'_> {
         let mut addresses: Vec<&str> = arguments.to_vec();
         let (mut params, mut index) = (Named::new(), "index.php");
         let mut tries: Vec<String> = Vec::new();
-        let mut roots = context.roots.clone();
+        // The root on the FastCGI server, if it differs from the site's.
+        let mut script_root = None;
         let (mut is_clear, mut balancer) = (true, Balancer::default());
         for inner in line.lines() {
             let (words, value) = (inner.peek_arguments(), inner.consume_word(1));
             match inner.name() {
                 "to" => addresses.extend(inner.consume_arguments()),
-                "root" => roots.insert(0, (Condition::Always, value.to_owned())),
+                "root" => script_root = Some(value),
                 "env" => match self.parse_template(inner.consume_word(2)).as_constant() {
                     Some(text) => _ = params.insert(value.to_owned(), text.to_owned()),
                     None => {
@@ -69,7 +71,18 @@ impl Reader<'_> {
         let servers = self.parse_upstreams(line, &addresses);
         let retry = balancer.retry_step(span);
         let (pool, _) = balancer.finish(servers.iter().map(|it| fastcgi_url(&it.url)));
-        let has_placeholder = roots.iter().any(|(_, root)| root.contains('{'));
+        let mut roots = context.roots.clone();
+        if let Some(script_root) =
+            script_root.filter(|_| !roots.iter().any(|it| it.0 == Condition::Always))
+        {
+            let root = context.file_server.as_ref().and_then(own_root).unwrap_or(script_root);
+            roots.push((Condition::Always, root.to_owned()));
+        }
+        let has_placeholder = roots
+            .iter()
+            .map(|(_, root)| root.as_str())
+            .chain(script_root)
+            .any(|it| it.contains('{'));
         if !is_clear || has_placeholder || servers.is_empty() || roots.is_empty() {
             let reason = "returns 403: cannot determine which scripts run, or on which server";
             self.report.mark_fail_closed(span, reason, "set files.root and files.scripts");
@@ -99,9 +112,15 @@ impl Reader<'_> {
         for (condition, root) in &roots {
             let root = root.trim_end_matches('/');
             let mut options = FastCgi { params: params.clone(), ..Default::default() };
-            if !context.has_file_server {
+            let script_root = script_root.map_or(root, |it| it.trim_end_matches('/'));
+            let hidden =
+                context.file_server.as_ref().and_then(|it| self.hidden_beside_scripts(it, root));
+            if hidden.is_none() {
                 // Static files are not served, so the application handles their paths.
-                (options.root, options.index) = (root.to_owned(), format!("/{index}"));
+                options.index = format!("/{index}");
+            }
+            if hidden.is_none() || script_root != root {
+                script_root.clone_into(&mut options.root);
             }
             let balancer = ServersLoadBalancer { fastcgi: non_default(options), ..pool.clone() };
             let names = [format!("{}-php", context.site)];
@@ -112,8 +131,8 @@ impl Reader<'_> {
                 &Default::default(),
                 span,
             );
-            let service = match (context.has_file_server, self.hidden_paths(root, &[])) {
-                (true, Some(hidden)) => {
+            let service = match hidden {
+                Some(hidden) => {
                     let files = Some(FileServer {
                         root: root.to_owned(),
                         index: to_strings([index]),
@@ -130,7 +149,7 @@ impl Reader<'_> {
                         span,
                     )
                 }
-                _ => scripts,
+                None => scripts,
             };
             items.push(FlowItem::new(condition.clone(), FlowEffect::Serve(service), span));
             if *condition == Condition::Always {
@@ -139,6 +158,32 @@ impl Reader<'_> {
         }
         items
     }
+
+    /// Returns the paths that a `file_server` hides below the root of the scripts, or `None` if one
+    /// service cannot serve both.
+    fn hidden_beside_scripts(
+        &mut self,
+        file_server: &Directive,
+        root: &str,
+    ) -> Option<Vec<String>> {
+        if own_root(file_server).is_some_and(|it| it.trim_end_matches('/') != root) {
+            let reason = "no static files are served: php_fastcgi has another root";
+            self.report.mark_broken(&file_server.span, reason, "add a router for the static files");
+            return None;
+        }
+        // Caddy still runs a hidden script, and Ferrovia never serves the source of one.
+        let mut patterns = hide_patterns(file_server);
+        patterns.retain(|(pattern, _)| !pattern.ends_with(".php"));
+        for (_, span) in &patterns {
+            self.report.mark_approximate(span, "scripts in hidden directories do not run");
+        }
+        self.hidden_paths(root, &patterns)
+    }
+}
+
+/// Returns the root that a `file_server` has in place of the site's.
+fn own_root(file_server: &Directive) -> Option<&str> {
+    file_server.find_line("root").map(|line| line.consume_word(1))
 }
 
 /// Returns the FastCGI URL for an upstream.

@@ -361,3 +361,16 @@ fn https_site_is_redirected_before_a_catch_all_and_to_its_own_port() {
         .has(&["priority: 20\n      entryPoints: [http]\n      service: rest"]);
     translated("a.org:8443 {\n reverse_proxy a:80\n}\n").mentions("port: \"8443\"");
 }
+
+#[test]
+fn php_site_keeps_the_hidden_files_and_the_root_of_its_file_server() {
+    let site = |php: &str, files: &str| {
+        translated(&format!(
+            "http://a.org {{\n root * /srv\n php_fastcgi php:9000 {{\n{php}\n }}\n \
+             file_server {{\n{files}\n }}\n}}\n"
+        ))
+    };
+    site("", "hide config.ini *.php").has(&["hide:", "config.ini"]).lacks("*.php").denies_nothing();
+    site("root /app", "").has(&["fastcgi:", "root: /app", "files:", "root: /srv"]).denies_nothing();
+    site("", "root /public").lacks("scripts:").line(6, LineOutcome::Missing);
+}
