@@ -248,6 +248,7 @@ impl Reader<'_> {
                     matchers,
                     line.name() != "route",
                 ));
+                inner.extend(self.report_lost_file_settings(line, context));
                 let mut items = item(FlowEffect::Enter(inner));
                 items[0].name = name_of_path;
                 items

@@ -6,6 +6,7 @@ use crate::caddy::Reader;
 use crate::caddy::directives::BlockContext;
 use crate::caddy::parse::Directive;
 use crate::condition::Condition;
+use crate::directive_support::is_listed;
 use crate::middleware_steps::MiddlewareStep;
 use crate::rule_flattening::{FlowEffect, FlowItem};
 use crate::source_files::{SourceSpan, parent_dir};
@@ -40,6 +41,14 @@ impl Reader<'_> {
                     options.precompressed = to_strings(words);
                 }
                 "hide" | "root" => {}
+                "pass_thru" => {
+                    let reason = "missing files return 404, and do not reach the next directive";
+                    self.report.mark_broken(
+                        &inner.span,
+                        reason,
+                        "use a failover service: see docs/files.md",
+                    );
+                }
                 _ => self.report_approximate(inner, "the option has no equivalent"),
             }
         }
@@ -74,6 +83,32 @@ impl Reader<'_> {
             span,
         ));
         items
+    }
+
+    /// Reports the `root` and `try_files` that a block sets for a `file_server` outside it. Returns
+    /// a denial if that server would serve another root.
+    pub(super) fn report_lost_file_settings(
+        &mut self,
+        block: &Directive,
+        outer: &BlockContext,
+    ) -> Option<FlowItem> {
+        let serves = |it: &Directive| is_listed("file_server php_fastcgi reverse_proxy", it.name());
+        if outer.file_server.is_none() || block.subtree().into_iter().any(serves) {
+            return None;
+        }
+        let hint = "put a file_server into this block, and import again";
+        if let Some(line) = block.find_line("try_files") {
+            let reason = "ignored: the file_server is outside this block";
+            self.report.mark_broken(&line.span, reason, hint);
+        }
+        let span = &block.find_line("root")?.span;
+        self.report.mark_fail_closed(
+            span,
+            "returns 403: the file_server is outside this block",
+            hint,
+        );
+        let denial = FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]);
+        Some(FlowItem::new(Condition::Always, denial, span))
     }
 
     /// Serves a directory, or only its `file` if `root` names one. Caddy serves that for the empty path.

@@ -374,3 +374,13 @@ fn php_site_keeps_the_hidden_files_and_the_root_of_its_file_server() {
     site("root /app", "").has(&["fastcgi:", "root: /app", "files:", "root: /srv"]).denies_nothing();
     site("", "root /public").lacks("scripts:").line(6, LineOutcome::Missing);
 }
+
+#[test]
+fn file_settings_that_are_lost_break_the_verdict() {
+    let site = |lines: &str| translated(&format!("http://a.org {{\n root * /srv\n{lines}\n}}\n"));
+    site("handle /a* {\n root * /other\n}\nfile_server").is_closed_by(4);
+    site("handle /a* {\n root * /other\n file_server\n}\nfile_server").denies_nothing();
+    site("handle {\n try_files {path} /index.html\n}\nfile_server").line(4, LineOutcome::Missing);
+    site("route {\n file_server {\n  pass_thru\n }\n reverse_proxy b:80\n}")
+        .line(5, LineOutcome::Missing);
+}
