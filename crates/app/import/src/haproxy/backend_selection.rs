@@ -188,15 +188,11 @@ impl Reader<'_> {
         let unknown = facts.first_unsupported.as_deref().unwrap_or("the condition");
         let (narrowed, widened) = (condition.under_approximate(), condition.over_approximate());
         let hint = "add a rule for the requests that should be allowed";
-        // Requests that this line blocks would be allowed by the next one.
-        if suggests_access_control(line.consume_word(1)) && widened != Condition::Never {
-            let reason = format!("all requests go to this backend: {unknown} is not supported");
-            self.report.mark_fail_closed(span, &reason, hint);
-            return (widened, Condition::Never);
-        }
         // A client that selects its backend through its first bytes could select the next one
-        // anyway.
-        let is_choice = is_tcp && !facts.has_unknown_restriction;
+        // anyway, unless this backend exists to block it.
+        let is_choice = is_tcp
+            && !facts.has_unknown_restriction
+            && !suggests_access_control(line.consume_word(1));
         if !is_choice && widened != Condition::Never {
             let does = if is_tcp { "denies" } else { "returns 403 to" };
             let reason = format!("{does} all clients that may match: {unknown} is not supported");

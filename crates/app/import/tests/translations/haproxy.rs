@@ -600,8 +600,12 @@ fn paths_are_sanitized_only_with_normalize_uri() {
 #[test]
 fn login_redirect_or_403_with_an_untranslatable_acl_becomes_unconditional() {
     translated(" use_backend login unless { lua.knows_user }\n default_backend shop\nbackend login\n server l l:80\n")
-        .has(&["service: login"])
+        .is_closed_by(5)
+        .lacks("service: login")
         .lacks("service: shop");
+    translated(" use_backend authenticated if { ssl_c_used }\n default_backend shop\nbackend authenticated\n server l l:80\n")
+        .is_closed_by(5)
+        .lacks("service: authenticated");
     translated(
         " http-request redirect location /login unless { lua.knows_user }\n default_backend shop\n",
     )
