@@ -20,6 +20,7 @@ impl AclContext<'_> {
         let sees_hello = bind.is_tcp && !bind.is_tls;
         let offers = |protocol: &str| Condition::from_matcher("ALPN", protocol);
         match sample.name.as_str() {
+            "ssl_fc_sni" if !bind.is_tls => Some(Condition::Never),
             "ssl_fc_sni" | "ssl_sni" if bind.is_tcp && test.method == "found" => {
                 Some(Condition::from_matcher("HostSNIRegexp", "."))
             }

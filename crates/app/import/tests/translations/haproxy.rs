@@ -243,6 +243,12 @@ fn connections_with_and_without_tls_share_a_port() {
 }
 
 #[test]
+fn ssl_fc_sni_never_matches_on_a_plain_bind() {
+    translated(" use_backend shop if { ssl_fc_sni a.org }\n default_backend blog\n")
+        .lacks("service: shop");
+}
+
+#[test]
 fn ssl_fc_sni_selects_the_backend_after_tls_termination() {
     let text = format!(
         "frontend in\n bind :993 ssl crt /a.pem\n use_backend shop if {{ ssl_fc_sni -i A.org }}\n \
