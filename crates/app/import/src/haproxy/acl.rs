@@ -16,6 +16,7 @@ use crate::haproxy::client_address::SrcAddress;
 use crate::haproxy::legacy_filters::filter_condition;
 use crate::haproxy::map_files::MapLookup;
 use crate::haproxy::parse::Line;
+use crate::haproxy::rate_limits::RateTest;
 use crate::haproxy::sample::{SampleExpression, measures_load};
 use crate::invalid_utf8::has_invalid_bytes;
 use crate::regex_strip_prefix::{has_start_anchor, split_alternatives};
@@ -71,8 +72,8 @@ pub(super) struct AclFacts {
     pub(super) groups: Vec<String>,
     /// A header that only trusted proxies can set.
     pub(super) forwarded_header: Option<String>,
-    /// The per-client request rate threshold.
-    pub(super) rate_threshold: Option<i64>,
+    /// A test of the client's request rate.
+    pub(super) rate_test: Option<RateTest>,
     /// The first undefined ACL name.
     pub(super) first_undefined_acl: Option<String>,
 }
@@ -408,7 +409,7 @@ impl<'a> AclContext<'a> {
                     .then(|| self.auth_condition.clone())
             }
             name if name.ends_with("http_req_rate") => {
-                self.facts.rate_threshold = test.values.last().and_then(|value| value.parse().ok());
+                self.facts.rate_test = RateTest::parse(sample, test);
                 None
             }
             _ => self.translate_connection_sample(sample, test),

@@ -1,8 +1,7 @@
 //! Translates the conditional actions of `http-request`, `http-response`, `redirect` and
 //! `use_backend`.
 
-use config::Duration;
-use config::dynamic::{BasicAuth, RateLimit};
+use config::dynamic::BasicAuth;
 
 use crate::condition::{Condition, UnknownCondition, escape_regex};
 use crate::haproxy::Reader;
@@ -123,10 +122,10 @@ impl Reader<'_> {
         }
         // Treat the limit as not reached: requests that the other conditions deny are denied at any
         // rate.
-        let (limit, condition) = match facts.rate_threshold.filter(|_| protects) {
+        let (limit, condition) = match facts.rate_test.filter(|_| protects) {
             None => (None, condition),
-            Some(limit) => {
-                let limit = self.translate_rate_limit(line, limit, &condition);
+            Some(test) => {
+                let limit = self.translate_rate_limit(line, test, &condition, conditions);
                 match substitute_load_limits(&condition, &Condition::Never) {
                     Condition::Never => return Some(limit),
                     refused => (Some(limit), refused),
@@ -278,22 +277,6 @@ impl Reader<'_> {
             hint,
         );
         Some(widened)
-    }
-
-    /// Translates a deny rule on the request rate to a rate limit.
-    fn translate_rate_limit(&mut self, line: &Line, limit: i64, condition: &Condition) -> FlowItem {
-        let period = self.rate_period.unwrap_or(Duration::from_secs(10));
-        let options =
-            RateLimit { average: limit, period, burst: limit.max(1), ..Default::default() };
-        let step = MiddlewareStep::new("not-too-often", options, &line.span);
-        self.report.mark_equivalent(&line.span, &["http.middlewares.*.rateLimit"]);
-        if line.consume_option("deny_status") != Some("429") {
-            self.report.mark_approximate(&line.span, "clients over the rate limit get a 429");
-            self.report.add_deny_status(&line.span, 429);
-        }
-        // Treat the limit as reached and keep the other conditions.
-        let condition = substitute_load_limits(condition, &Condition::Always).over_approximate();
-        build_item(line, condition, FlowEffect::Steps(vec![step]))
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm per action")]
@@ -476,7 +459,7 @@ pub(super) fn build_item(line: &Line, condition: Condition, effect: FlowEffect) 
 }
 
 /// Substitutes `load` for every load limit in a condition.
-fn substitute_load_limits(condition: &Condition, load: &Condition) -> Condition {
+pub(super) fn substitute_load_limits(condition: &Condition, load: &Condition) -> Condition {
     let inner = |it: &Condition| substitute_load_limits(it, load);
     match condition {
         Condition::Unknown(UnknownCondition::Load) => load.clone(),

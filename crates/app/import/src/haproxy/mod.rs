@@ -31,6 +31,7 @@ mod map_files;
 mod parse;
 mod path_rewrites;
 mod proxy_section;
+mod rate_limits;
 mod report_unused_lines;
 mod resolvers;
 mod response_rules;
@@ -51,7 +52,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use self::acl::AclContext;
 use self::bind::BindAddress;
 use self::parse::{LineNote, Section};
-use self::proxy_section::{ProxySection, parse_duration};
+use self::proxy_section::ProxySection;
 use crate::ImportOptions;
 use crate::condition::{Condition, RuleProtocol};
 use crate::middleware_steps::MiddlewareStep;
@@ -80,8 +81,6 @@ struct Reader<'a> {
     crt_base: String,
     ca_base: String,
     verifies_server_certs: bool,
-    /// The period over which request rates are measured.
-    rate_period: Option<config::Duration>,
     scope: RuleScope,
     /// The services created so far, by backend, protocol and name.
     pools: HashMap<(SourceSpan, RuleProtocol, String), servers::Pool>,
@@ -188,7 +187,6 @@ fn new_reader<'a>(
         crt_base: String::new(),
         ca_base: String::new(),
         verifies_server_certs: true,
-        rate_period: None,
         scope: RuleScope::default(),
         pools: HashMap::new(),
         used_backends: HashMap::new(),
@@ -204,12 +202,6 @@ impl Reader<'_> {
         for section in sections.iter().filter(|section| section.kind() == "global") {
             self.translate_global(section);
         }
-        let stored = |line: &parse::Line| {
-            let words = line.peek_rest(0).join(" ");
-            let (_, rest) = words.split_once("http_req_rate(")?;
-            parse_duration(rest.split_once(')')?.0)
-        };
-        self.rate_period = sections.iter().flat_map(|it| &it.lines).find_map(stored);
         let is_about_host = |line: &parse::Line| {
             let words = line.peek_rest(0);
             let is_written = |it: &&str| it.ends_with("-header") || it.ends_with("-value");
@@ -360,7 +352,7 @@ impl Reader<'_> {
             conditions.translate_criterion(&line.consume_rest(2));
             match conditions.facts.first_unsupported.filter(|_| conditions.facts.userlist.is_none())
             {
-                Some(unknown) if conditions.facts.rate_threshold.is_none() => {
+                Some(unknown) if conditions.facts.rate_test.is_none() => {
                     let reason =
                         format!("{unknown} is not supported; see the rules that use this acl");
                     self.report.mark_missing(&line.span, &reason, "");

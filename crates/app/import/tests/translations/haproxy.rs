@@ -277,6 +277,22 @@ fn connection_and_rate_limits_do_not_fail_closed() {
 }
 
 #[test]
+fn rate_limit_applies_to_the_tracked_requests_with_the_period_of_their_table() {
+    let site = |key: &str| {
+        translated(&format!(
+            " stick-table type ip size 1m store http_req_rate(10s)\n http-request track-sc0 src\n \
+              http-request track-sc1 {key} table logins if {{ path /login }}\n \
+              http-request deny deny_status 429 if {{ sc1_http_req_rate gt 5 }}\n default_backend shop\n\
+             backend logins\n stick-table type ip size 1m store http_req_rate(3m)\n"
+        ))
+    };
+    site("src")
+        .has(&["Path(`/login`)", "[not-too-often]", "period: 3m"])
+        .line(8, LineOutcome::Same);
+    site("base32+src").line(8, LineOutcome::Missing);
+}
+
+#[test]
 fn passwords_are_hashed() {
     let text = format!(
         "userlist u\n user ann insecure-password secret\ndefaults\n mode http\nfrontend in\n bind :80\n \
