@@ -135,9 +135,10 @@ pub(super) fn rank_servers(
         let mut ranks: Vec<NameRank> = names.iter().map(ServerName::rank).collect();
         ranks.extend(is_default.then_some(NameRank::Default));
         let Some(last) = ranks.iter().max().copied() else { continue };
-        // Another server may take some of the names before this server's lowest rank.
+        // Another server may take some of the names before this server's lowest rank, or at
+        // that rank from an earlier place in the file.
         let is_between = |name: &ServerName, other: &ServerName| {
-            name.rank() < other.rank() && other.rank() < last && name.overlaps(other)
+            name.rank() < other.rank() && other.rank() <= last && name.overlaps(other)
         };
         let has_between = |name: &ServerName| {
             let ends = match name {
@@ -191,6 +192,19 @@ mod tests {
         let expected: Vec<_> =
             expected.iter().map(|(server, rule)| (*server, (*rule).to_owned())).collect();
         assert_eq!(shown.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn exact_name_precedes_a_wildcard_as_long_as_that_of_its_own_server() {
+        check(
+            &["_", "*.a.com", "x.a.com *.a.org"],
+            &[
+                (2, "Host(`x.a.com`)"),
+                (1, r"HostRegexp(`^.+\.a\.com\.?$`)"),
+                (2, r"HostRegexp(`^.+\.a\.org\.?$`)"),
+                (0, "all"),
+            ],
+        );
     }
 
     #[test]
