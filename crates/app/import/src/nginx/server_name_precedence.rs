@@ -60,7 +60,7 @@ impl ServerName {
         if text.is_empty() || text.contains(is_name) { vec![Self::Exact(text)] } else { Vec::new() }
     }
 
-    fn rank(&self) -> NameRank {
+    pub(super) fn rank(&self) -> NameRank {
         match self {
             Self::Exact(_) => NameRank::Exact,
             Self::Below(name) => NameRank::Below(Reverse(name.len())),

@@ -14,6 +14,7 @@ use crate::nginx::directive_inheritance::DirectiveScope;
 use crate::nginx::listen::{UNMATCHABLE_RANGE, WildcardPorts, parse_host_and_port};
 use crate::nginx::regex_syntax::{to_go_regex, wildcard_to_regex};
 use crate::nginx::server_group::inherit_resolver;
+use crate::nginx::server_name_precedence::{NameRank, ServerName};
 use crate::nginx::upstream::parse_duration;
 use crate::source_files::SourceSpan;
 use crate::typed_config::to_strings;
@@ -63,7 +64,13 @@ impl Reader<'_> {
                 });
                 let passed_on =
                     map.map(|_| TcpRouterTls { passthrough: true, ..TcpRouterTls::default() });
-                for (listen_sockets, tls) in [(with_tls, taken_off), (without, passed_on)] {
+                // Other protocols than TLS have the empty name, so they get the default upstream.
+                let is_default = condition == Condition::Always
+                    && map.is_some_and(|it| !it.children().iter().any(|it| it.name().is_empty()));
+                let plain = if is_default { without.clone() } else { Vec::new() };
+                for (listen_sockets, tls) in
+                    [(with_tls, taken_off), (without, passed_on), (plain, None)]
+                {
                     self.model.rules.extend((!listen_sockets.is_empty()).then(|| RoutingRule {
                         site: "tcp".to_owned(),
                         name: name.clone(),
@@ -88,7 +95,7 @@ impl Reader<'_> {
     ) -> Vec<(Condition, String, SourceSpan)> {
         let target = pass.word(1);
         // Each name in the map gets a rule. The default comes last.
-        let mut targets: Vec<(Condition, String, SourceSpan)> = Vec::new();
+        let mut ranked = Vec::new();
         let (mut default, mut lacks_name) = (None, false);
         match map {
             Some(map) if map.word(1) == "$ssl_preread_server_name" => {
@@ -122,7 +129,9 @@ impl Reader<'_> {
                         lacks_name = true;
                         continue;
                     };
-                    targets.push((condition, to, line.span.clone()));
+                    let names = ServerName::parse(name, ranked.len());
+                    let rank = names.last().map_or(NameRank::Exact, ServerName::rank);
+                    ranked.push((rank, (condition, to, line.span.clone())));
                 }
             }
             None if !target.trim_end_matches(CLIENT_PORT).contains('$') => {
@@ -130,10 +139,13 @@ impl Reader<'_> {
             }
             _ => self.report_variable_upstream(&pass.span),
         }
-        // nginx checks exact names first.
-        targets.sort_by_key(|(condition, ..)| !matches!(condition, Condition::Is("HostSNI", _)));
-        targets.extend(default.filter(|_| !lacks_name));
-        targets
+        // A map has the precedence of `server_name`.
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked
+            .into_iter()
+            .map(|(_, target)| target)
+            .chain(default.filter(|_| !lacks_name))
+            .collect()
     }
 
     fn report_variable_upstream(&mut self, span: &SourceSpan) {

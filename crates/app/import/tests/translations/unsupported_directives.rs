@@ -75,6 +75,17 @@ fn sni_mapped_to_no_upstream_does_not_use_the_map_default() {
 }
 
 #[test]
+fn sni_map_prefers_the_longest_wildcard_and_its_default_takes_other_protocols() {
+    let translation = stream(
+        "map $ssl_preread_server_name $to { hostnames; ~^x regex:1; *.a.org short:1; *.b.a.org long:1;\n\
+         default ssh:1; }\nserver { listen 443; ssl_preread on; proxy_pass $to; }",
+    );
+    translation.has(&["service: long", "service: short", "service: regex", "service: ssh"]);
+    let count = |text| translation.text.matches(text).count();
+    assert_eq!((count("service: ssh"), count("passthrough: true")), (2, 4));
+}
+
+#[test]
 fn unknown_caddy_plugins_fail_closed() {
     let site = |line: &str| caddy(&format!("{line}\n reverse_proxy b:80"));
     for line in ["invoke staff", "protect with discord", "fail2ban ./banned", "signed_url k"] {
