@@ -97,17 +97,17 @@ impl Reader<'_> {
                     let sites = redirected.entry(address.bind_address.clone()).or_default();
                     sites.push((address.clone(), site));
                 }
-                let listen_socket = self.ensure_listener(&address, &site.span);
+                let listener_index = self.ensure_listener(&address, &site.span);
                 let is_same = |job: &&mut SiteBinding<'_>| {
                     std::ptr::eq(job.site, site)
-                        && job.listener_index == listen_socket
+                        && job.listener_index == listener_index
                         && job.path == address.path
                 };
                 match jobs.iter_mut().find(is_same) {
                     Some(job) => job.hosts.push(address.host),
                     None => {
                         let (hosts, path) = (vec![address.host], address.path);
-                        jobs.push(SiteBinding { site, listener_index: listen_socket, hosts, path });
+                        jobs.push(SiteBinding { site, listener_index, hosts, path });
                     }
                 }
             }
@@ -130,12 +130,12 @@ impl Reader<'_> {
         }
         for number in 0..self.model.listeners.len() {
             let server = self.server_options_for(&self.model.listeners[number].address);
-            let listen_socket = &mut self.model.listeners[number];
-            listen_socket.client_address = server.client_address();
-            listen_socket.trusted_proxies = server.trusted_proxies;
+            let listener = &mut self.model.listeners[number];
+            listener.client_address = server.client_address();
+            listener.trusted_proxies = server.trusted_proxies;
             for range in &self.trusted_proxies {
-                if !listen_socket.trusted_proxies.contains(range) {
-                    listen_socket.trusted_proxies.push(range.clone());
+                if !listener.trusted_proxies.contains(range) {
+                    listener.trusted_proxies.push(range.clone());
                 }
             }
         }
@@ -246,10 +246,10 @@ impl Reader<'_> {
         let Address { port, is_tls, bind_address, .. } = address;
         let other = format!("{}-{port}", if *is_tls { "https" } else { "http" });
         let name = ConfigModel::listener_name(port, *is_tls, &other);
-        let listen_socket =
+        let listener_index =
             self.model.ensure_listener(&name, &format!("{bind_address}:{port}"), span);
-        self.model.listeners[listen_socket].is_tls |= is_tls;
-        listen_socket
+        self.model.listeners[listener_index].is_tls |= is_tls;
+        listener_index
     }
 
     fn translate_site(&mut self, binding: &SiteBinding<'_>, later: &[SiteBinding<'_>]) {
@@ -303,9 +303,9 @@ impl Reader<'_> {
             let end = FlowEffect::Answer(vec![MiddlewareStep::respond(200, &site.span)]);
             items.push(FlowItem::new(Condition::Always, end, &site.span));
         }
-        let listen_sockets = [binding.listener_index];
+        let listener_indexes = [binding.listener_index];
         let flow =
-            RuleFlattener { site: &name, listener_indexes: &listen_sockets, tls: tls.as_ref() };
+            RuleFlattener { site: &name, listener_indexes: &listener_indexes, tls: tls.as_ref() };
         let way = FlowBranch::new(condition, &name, &site.span);
         if !flow.flatten(&mut self.model, &items, way) {
             let reason = "returns 403 for some requests: the conditions have too many combinations";
@@ -358,16 +358,22 @@ impl Reader<'_> {
         span: &SourceSpan,
     ) {
         let address = format!("{interface}:{}", self.global.http_port);
-        let listen_socket = self.model.ensure_listener("http", &address, span);
-        if self.model.listeners[listen_socket].is_tls {
+        let listener_index = self.model.ensure_listener("http", &address, span);
+        if self.model.listeners[listener_index].is_tls {
             return;
         }
         let port = if port == "443" { "" } else { port };
         let steps = [MiddlewareStep::https_redirect(true, port, span)];
-        let listen_sockets = [listen_socket];
+        let listener_indexes = [listener_index];
         let (site, name) = ("https", "to-https");
-        let draft =
-            RuleDraft { site, name, span, listener_indexes: &listen_sockets, condition, tls: None };
+        let draft = RuleDraft {
+            site,
+            name,
+            span,
+            listener_indexes: &listener_indexes,
+            condition,
+            tls: None,
+        };
         self.model.add_rule(draft, &steps, crate::rule_flattening::NOOP_SERVICE);
     }
 }

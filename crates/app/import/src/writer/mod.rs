@@ -115,8 +115,8 @@ fn extract_named_transports(model: &mut ConfigModel, defaults: &BTreeMap<RulePro
 /// Removes rules that only redirect a whole address to HTTPS. The entry point does that instead.
 fn extract_https_redirects(model: &mut ConfigModel) -> BTreeMap<usize, (usize, bool)> {
     let mut redirected = BTreeMap::new();
-    for (number, listen_socket) in model.listeners.iter().enumerate() {
-        if listen_socket.is_tls || listen_socket.protocol == RuleProtocol::Tcp {
+    for (number, listener) in model.listeners.iter().enumerate() {
+        if listener.is_tls || listener.protocol == RuleProtocol::Tcp {
             continue;
         }
         let mut rules = model.rules.iter().filter(|rule| rule.listener_indexes.contains(&number));
@@ -128,16 +128,16 @@ fn extract_https_redirects(model: &mut ConfigModel) -> BTreeMap<usize, (usize, b
         let scheme = scheme.filter(|it| it.port.is_empty());
         let is_whole = rule.condition == crate::condition::Condition::Always
             && rule.listener_indexes.len() == 1;
-        let target = model.listeners.iter().position(|listen_socket| {
-            listen_socket.is_tls && [":443", "0.0.0.0:443"].contains(&&*listen_socket.address)
+        let target = model.listeners.iter().position(|listener| {
+            listener.is_tls && [":443", "0.0.0.0:443"].contains(&&*listener.address)
         });
         if let (true, Some(scheme), Some(target)) = (is_whole, scheme, target) {
             redirected.insert(number, (target, scheme.permanent));
         }
     }
-    model.rules.retain(|rule| {
-        !rule.listener_indexes.iter().any(|listen_socket| redirected.contains_key(listen_socket))
-    });
+    model
+        .rules
+        .retain(|rule| !rule.listener_indexes.iter().any(|index| redirected.contains_key(index)));
     redirected
 }
 
