@@ -220,6 +220,7 @@ pub enum Stage {
         kind: &'static str,
         phases: MiddlewarePhases,
         is_guard: bool,
+        is_filter: bool,
         checks_address: bool,
         cache_traits: CacheTraits,
         middleware: Arc<dyn Middleware>,
@@ -229,6 +230,7 @@ pub enum Stage {
         kind: &'static str,
         phases: MiddlewarePhases,
         is_guard: bool,
+        is_filter: bool,
         checks_address: bool,
         cache_traits: CacheTraits,
         middleware: Arc<dyn AsyncMiddleware>,
@@ -245,6 +247,7 @@ impl Stage {
             kind: "",
             phases,
             is_guard: false,
+            is_filter: false,
             checks_address: false,
             cache_traits: CacheTraits::default(),
             middleware: Arc::new(middleware),
@@ -259,6 +262,7 @@ impl Stage {
             kind: "",
             phases,
             is_guard: false,
+            is_filter: false,
             checks_address: false,
             cache_traits: CacheTraits::default(),
             middleware: Arc::new(middleware),
@@ -334,6 +338,18 @@ impl Stage {
         match &mut self {
             Self::Sync { is_guard, .. } | Self::Async { is_guard, .. } => *is_guard = value,
         }
+        self
+    }
+
+    /// Returns `true` if the stage denies some clients and admits the rest, as a denylist does.
+    pub fn is_filter(&self) -> bool {
+        let (Self::Sync { is_filter, .. } | Self::Async { is_filter, .. }) = self;
+        *is_filter
+    }
+
+    pub(crate) fn with_filter(mut self, value: bool) -> Self {
+        let (Self::Sync { is_filter, .. } | Self::Async { is_filter, .. }) = &mut self;
+        *is_filter = value;
         self
     }
 

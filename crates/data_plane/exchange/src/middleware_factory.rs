@@ -304,6 +304,12 @@ impl BuiltMiddleware {
         self.map_stages(move |stage| stage.with_guard(is_guard))
     }
 
+    /// Sets whether the stages deny some clients and admit the rest.
+    #[must_use]
+    pub fn with_filter(self, is_filter: bool) -> Self {
+        self.map_stages(move |stage| stage.with_filter(is_filter))
+    }
+
     /// Sets whether the client's address may decide what the stages deny.
     #[must_use]
     pub fn with_address_check(self, checks_address: bool) -> Self {

@@ -28,11 +28,11 @@ pub(super) struct ProtectedRouters<'a> {
 
 /// Returns `false` if the compiled route shows that no search is needed. The default TLS options
 /// apply to its rivals too.
-fn may_have_guard(router: &Router, route: &Route) -> bool {
+fn may_have_checks(router: &Router, route: &Route) -> bool {
     let RouteTarget::Service(service) = &route.target else { return true };
     router.tls.as_ref().is_some_and(|tls| !matches!(&*tls.options, "" | "default"))
         || service.load_balancer().is_none()
-        || route.stages.iter().chain(&service.stages).any(|stage| stage.is_guard())
+        || route.stages.iter().chain(&service.stages).any(|it| it.is_guard() || it.is_filter())
 }
 
 /// Returns `true` for Traefik's ways to block a path: `noop@internal`, and a service without servers.
@@ -69,7 +69,7 @@ impl<'a> ProtectedRouters<'a> {
         match router.host_rank {
             0 | Router::EXACT_HOST_RANK => {
                 let has_checks = || self.model.router_protection(name, router).restricts_access();
-                router.is_unreadable || (may_have_guard(router, route) && has_checks())
+                router.is_unreadable || (may_have_checks(router, route) && has_checks())
             }
             _ => self.leads_to_guard(name, router),
         }

@@ -398,11 +398,12 @@ impl<'a> MiddlewareBuilder<'a> {
         {
             return Ok(CachedMiddleware { reload_error: None, ..cached.clone() });
         }
-        let is_guard = settings.access_restriction() == AccessRestriction::Known;
+        let restriction = settings.access_restriction();
+        let built = built.with_filter(restriction == AccessRestriction::Most);
         let built = built.with_address_check(settings.checks_client_address());
         let built =
             built.with_cache_traits(super::cache_traits::of_middleware(configured, settings));
-        let built = match built.with_guard(is_guard) {
+        let built = match built.with_guard(restriction == AccessRestriction::Known) {
             BuiltMiddleware::Stage(stage) => Parts::Stage(stage),
             BuiltMiddleware::PerOwner(new) => self.limit_groups.join(name, configured, new),
             BuiltMiddleware::Chain(names) => Parts::Chain(names),

@@ -332,3 +332,39 @@ fn substring_search_skips_unrelated_host_regexes() {
         }
     }
 }
+
+/// Checks which router takes `/admin`: `own@crd`, or a public one that another namespace has raised
+/// above it. `child` is another entry among the routers.
+fn check_raise(own: &str, child: &str, expected: &str) {
+    let text = format!(
+        "http:
+  routers:
+    own@crd: {{rule: PathPrefix(`/admin`), entryPoints: [web], priority: 20, {own}}}
+    raised@ingress: {{rule: Path(`/admin`), entryPoints: [web], priority: 30, service: s@crd}}
+    {child}
+  middlewares:
+    allow@crd: {{ipAllowList: {{sourceRange: [10.0.0.1]}}}}
+    deny@crd: {{denyip: {{ipDenyList: [10.0.0.1]}}}}
+    prefix@crd: {{addPrefix: {{prefix: /a}}}}
+  services:
+    s@crd: {{loadBalancer: {{servers: [{{url: 'http://h'}}]}}}}
+    filtered@crd: {{middlewares: [deny], loadBalancer: {{servers: [{{url: 'http://h'}}]}}}}"
+    );
+    let mut configuration = crate::testing::parse_config(&text);
+    let raised = configuration.http.routers.get_mut("raised@ingress").expect("a router");
+    Arc::make_mut(raised).own_priority = 10;
+    let compiled = crate::testing::compile_config(&configuration, None);
+    let index = &compiled.snapshot.entry_points["web"].http;
+    assert!(index.router("own@crd").is_some(), "{own} {child}");
+    let (request, connection) = (request("a.test", "/admin"), connection());
+    let found = index.find(&request, &connection).map_or("", |route| &route.name);
+    assert_eq!(found, expected, "{own} {child}");
+}
+
+#[test]
+fn guards_and_filters_stay_ahead_of_a_raised_router() {
+    check_raise("service: s, middlewares: [allow]", "", "own@crd");
+    check_raise("service: s, middlewares: [deny]", "", "own@crd");
+    check_raise("service: filtered", "", "own@crd");
+    check_raise("service: s, middlewares: [prefix]", "", "raised@ingress");
+}
