@@ -63,11 +63,11 @@ impl<'a> ProtectedRouters<'a> {
         router.is_some_and(|router| forwards_nothing(name, &router.service, configuration))
     }
 
-    /// Like [`Self::leads_to_guard`], but quick enough for every router. Only a Kubernetes wildcard pays
-    /// for the search among all routers that finds the parents of guarded ones.
+    /// Like [`Self::leads_to_guard`], but quick enough for every router. Only a parent or a
+    /// Kubernetes wildcard pays for the search among all routers that finds the parents of guarded ones.
     pub(super) fn is_guarded(&self, name: &str, router: &Router, route: &Route) -> bool {
         match router.host_rank {
-            0 | Router::EXACT_HOST_RANK => {
+            0 | Router::EXACT_HOST_RANK if !router.service.is_empty() => {
                 let has_checks = || self.model.router_protection(name, router).restricts_access();
                 router.is_unreadable || (may_have_checks(router, route) && has_checks())
             }

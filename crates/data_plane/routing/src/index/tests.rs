@@ -368,3 +368,15 @@ fn guards_and_filters_stay_ahead_of_a_raised_router() {
     check_raise("service: filtered", "", "own@crd");
     check_raise("service: s, middlewares: [prefix]", "", "raised@ingress");
 }
+
+#[test]
+fn parent_of_a_guarded_router_stays_ahead_of_a_raised_router() {
+    let check = |middleware: &str, expected| {
+        let child = format!(
+            "child@crd: {{rule: PathPrefix(`/`), parentRefs: [own], service: s, middlewares: [{middleware}]}}"
+        );
+        check_raise("middlewares: []", &child, expected);
+    };
+    check("allow", "own@crd");
+    check("prefix", "raised@ingress");
+}
