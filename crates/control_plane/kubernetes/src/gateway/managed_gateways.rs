@@ -24,7 +24,8 @@ use crate::object_store::{ClusterView, Kind, Object};
 /// The resolved graph of all Gateway API objects.
 pub(super) struct Inventory {
     pub(super) classes: Vec<Arc<Object>>,
-    pub(super) gateways: Vec<ResolvedGateway>,
+    /// Each Gateway, with the objects and entry points generated for its dedicated address.
+    pub(super) gateways: Vec<(ResolvedGateway, GatewayResources)>,
     pub(super) listener_sets: Vec<ResolvedListenerSet>,
     pub(super) routes: Vec<(Arc<Object>, Vec<RouteParent>)>,
     pub(super) policies: Vec<(Arc<Object>, Vec<Ancestor>)>,
@@ -46,8 +47,25 @@ pub(super) struct ResolvedGateway {
     pub(super) extra_conditions: Vec<Condition>,
     pub(super) has_parameters: bool,
     pub(super) address_status: AddressStatus,
-    /// The objects and entry points generated for its dedicated address.
-    pub(super) resources: GatewayResources,
+}
+
+impl PartialEq for ResolvedGateway {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            object,
+            listeners,
+            listener_set_count,
+            extra_conditions,
+            has_parameters,
+            address_status,
+        } = self;
+        object.is_equivalent(&other.object)
+            && *listeners == other.listeners
+            && *listener_set_count == other.listener_set_count
+            && *extra_conditions == other.extra_conditions
+            && *has_parameters == other.has_parameters
+            && *address_status == other.address_status
+    }
 }
 
 impl Inventory {
@@ -169,15 +187,15 @@ impl Inventory {
             };
             let address_status = requested_addresses::compute_status(&spec, known, ports.is_some());
             let listeners = counted(&object);
-            ResolvedGateway {
+            let gateway = ResolvedGateway {
                 object,
                 listeners,
                 listener_set_count,
                 extra_conditions,
                 has_parameters,
                 address_status,
-                resources: made,
-            }
+            };
+            (gateway, made)
         });
         let gateways = found.collect();
         let listener_sets = found_sets.into_iter().map(|(object, is_allowed)| {

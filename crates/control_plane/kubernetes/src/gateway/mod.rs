@@ -45,14 +45,12 @@ use config::static_config::{KubernetesCrd, KubernetesGateway as Settings};
 
 use self::attachment::RouteParent;
 use self::backend_tls::Ancestor;
-use self::conditions::Condition;
 use self::entry_points::EntryPoints;
 use self::http_routes::HttpRouteBuilder;
 use self::listener_sets::ResolvedListenerSet;
 use self::managed_gateways::{Inventory, ListenerRouteCounts, ResolvedGateway};
 use self::match_rules::{GrpcMatch, HttpMatch};
 pub(crate) use self::provider::new_provider;
-use self::requested_addresses::AddressStatus;
 use self::route_problems::RouteProblems;
 use self::service_per_gateway::GatewayResources;
 use self::tcp_routes::TcpRouteBuilder;
@@ -76,15 +74,7 @@ struct GatewayTranslator {
 /// A translation unit.
 enum Part {
     Class(Arc<Object>),
-    Gateway {
-        object: Arc<Object>,
-        listeners: ListenerRouteCounts,
-        /// The number of attached ListenerSets.
-        listener_set_count: usize,
-        extra_conditions: Vec<Condition>,
-        has_parameters: bool,
-        address_status: AddressStatus,
-    },
+    Gateway(ResolvedGateway),
     /// The dedicated Service and entry points of a Gateway.
     Made(GatewayResources),
     ListenerSet(ResolvedListenerSet),
@@ -119,29 +109,7 @@ impl PartialEq for Part {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Class(object), Self::Class(also)) => object.is_equivalent(also),
-            (
-                Self::Gateway {
-                    object,
-                    listeners,
-                    listener_set_count,
-                    extra_conditions,
-                    has_parameters,
-                    address_status,
-                },
-                Self::Gateway {
-                    object: also,
-                    listeners: others,
-                    listener_set_count: as_many,
-                    extra_conditions: same_remarks,
-                    has_parameters: has_also,
-                    address_status: elsewhere,
-                },
-            ) => {
-                object.is_equivalent(also)
-                    && (listeners, listener_set_count, extra_conditions)
-                        == (others, as_many, same_remarks)
-                    && (has_parameters, address_status) == (has_also, elsewhere)
-            }
+            (Self::Gateway(gateway), Self::Gateway(also)) => gateway == also,
             (Self::Made(made), Self::Made(also)) => made == also,
             (Self::ListenerSet(set), Self::ListenerSet(also)) => set == also,
             (
@@ -205,30 +173,13 @@ impl Translator for &GatewayTranslator {
             }
         };
         let mut all_made = Vec::new();
-        for found in gateways {
-            let ResolvedGateway {
-                object,
-                listeners,
-                listener_set_count,
-                extra_conditions,
-                has_parameters,
-                address_status,
-                resources,
-            } = found;
-            look(&object, &listeners);
+        for (gateway, resources) in gateways {
+            let object = Arc::clone(&gateway.object);
+            look(&object, &gateway.listeners);
             if resources != GatewayResources::default() {
                 all_made.push((format!("for Gateway {}", object.id), Part::Made(resources)));
             }
-            let gateway = Arc::clone(&object);
-            let part = Part::Gateway {
-                object,
-                listeners,
-                listener_set_count,
-                extra_conditions,
-                has_parameters,
-                address_status,
-            };
-            add(&gateway, part);
+            add(&object, Part::Gateway(gateway));
         }
         for set in listener_sets {
             look(&set.object, &set.listeners);
@@ -291,24 +242,11 @@ impl Translator for &GatewayTranslator {
                 }
                 output.statuses.push(statuses::class_status(object, &self.settings));
             }
-            Part::Gateway {
-                object,
-                listeners,
-                listener_set_count,
-                extra_conditions,
-                has_parameters,
-                address_status,
-            } => {
+            Part::Gateway(gateway) => {
+                let ResolvedGateway { object, listeners, .. } = gateway;
                 self.report_listener_problems(object, listeners, &mut output);
                 frontend_mtls::add_tls_options(&mut output, object, listeners);
-                let of_all = (extra_conditions.as_slice(), *has_parameters);
-                let status = statuses::gateway_status(
-                    object,
-                    (listeners, *listener_set_count),
-                    of_all,
-                    address_status,
-                );
-                output.statuses.push(status);
+                output.statuses.push(statuses::gateway_status(gateway));
             }
             Part::Made(GatewayResources { objects, entry_points }) => {
                 output.managed_objects.clone_from(objects);

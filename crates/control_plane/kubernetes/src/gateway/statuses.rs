@@ -11,8 +11,7 @@ use super::attachment::RouteParent;
 use super::backend_tls::{self, Ancestor};
 use super::conditions::{Condition, conditions_to_json};
 use super::listeners::Listener;
-use super::managed_gateways::ListenerRouteCounts;
-use super::requested_addresses::AddressStatus;
+use super::managed_gateways::{ListenerRouteCounts, ResolvedGateway};
 use super::route_problems::RouteProblems;
 use super::spec::GROUP;
 use crate::object_store::{ClusterView, Object};
@@ -39,20 +38,15 @@ pub(super) fn class_rejection(class: &Object) -> Option<Condition> {
     ))
 }
 
-/// `sets` is the number of attached ListenerSets.
-pub(super) fn gateway_status(
-    gateway: &Object,
-    (listeners, sets): (&ListenerRouteCounts, usize),
-    (remarks, has_parameters): (&[Condition], bool),
-    address_status: &AddressStatus,
-) -> StatusUpdate {
+pub(super) fn gateway_status(gateway: &ResolvedGateway) -> StatusUpdate {
+    let ResolvedGateway { object, listeners, address_status, .. } = gateway;
     let (served, refused): (Vec<_>, Vec<_>) =
         listeners.iter().partition(|(listener, _)| listener.is_programmed());
     let accepted = |reason, message: &str| Condition {
         message: message.to_owned(),
         ..Condition::new_true("Accepted", reason)
     };
-    let mut conditions = match (has_parameters, served.is_empty(), refused.is_empty()) {
+    let mut conditions = match (gateway.has_parameters, served.is_empty(), refused.is_empty()) {
         (true, ..) => {
             let message = "spec.infrastructure.parametersRef is not supported";
             vec![Condition::new_false("Accepted", "InvalidParameters", message)]
@@ -79,15 +73,16 @@ pub(super) fn gateway_status(
             }
         }
     }
-    conditions.extend_from_slice(remarks);
+    conditions.extend_from_slice(&gateway.extra_conditions);
     let mut status =
-        parent_status(gateway, &conditions, listener_entries(listeners, gateway.generation));
+        parent_status(object, &conditions, listener_entries(listeners, object.generation));
     if let DesiredStatus::Fields(fields) = &mut status.desired {
         let addresses =
             address_status.addresses.as_ref().map(|addresses| Value::Array(addresses.clone()));
         fields.extend(addresses.map(|addresses| ("addresses".to_owned(), addresses)));
         // CRDs without ListenerSet support lack this field, and would prune it on every update.
-        let sets = if sets == 0 { Value::Null } else { sets.into() };
+        let count = gateway.listener_set_count;
+        let sets = if count == 0 { Value::Null } else { count.into() };
         fields.insert("attachedListenerSets".to_owned(), sets);
     }
     status
