@@ -67,6 +67,9 @@ pub(super) struct Attachment {
     /// Whether the route responds with 404, because it has access control and its listener's TLS
     /// settings are invalid. A broader route would otherwise take its requests.
     pub(super) is_closed: bool,
+    /// Whether the route responds with 404, because it has access control and lost its listener to
+    /// an older route of the other kind.
+    pub(super) is_displaced: bool,
     /// Whether another route has a wider or narrower hostname.
     pub(super) overlaps_other_hosts: bool,
     /// Empty means any host.
@@ -146,6 +149,7 @@ pub(super) fn resolve_parents(
                     tls_options: listener.tls_options.clone(),
                     requires_client_cert: listener.requires_client_cert,
                     is_closed,
+                    is_displaced: false,
                     overlaps_other_hosts: false,
                     hostnames,
                     excluded_hostnames: Vec::new(),
@@ -189,7 +193,7 @@ fn drop_needless_closures(parents: &mut [RouteParent]) {
 }
 
 /// Returns `true` if a part of a route's spec refers to a Middleware that may deny requests.
-fn may_have_guard(view: &ClusterView<'_>, namespace: &str, value: &Value) -> bool {
+pub(super) fn may_have_guard(view: &ClusterView<'_>, namespace: &str, value: &Value) -> bool {
     let is_guard = |reference: &Value| {
         let name = reference["name"].as_str().unwrap_or_default();
         view.get(Kind::Middleware, namespace, name).is_none_or(|it| !allows_all_clients(&it.spec))

@@ -4,17 +4,20 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::attachment::{AcceptingListeners, ListenerOwner, RouteParent, covers_hostname};
+use super::attachment::{
+    AcceptingListeners, Attachment, ListenerOwner, RouteParent, covers_hostname, may_have_guard,
+};
 use super::conditions::Condition;
-use crate::object_store::{Kind, Object};
+use crate::object_store::{ClusterView, Kind, Object};
 
 /// A route with its parents, and the listeners that accept it.
 pub(super) type AttachedRoute = (Arc<Object>, Vec<RouteParent>, AcceptingListeners);
 
 /// Detaches a route from each listener where an older route of the other kind has an overlapping
-/// hostname.
+/// hostname. A route with access control fails closed instead, or a broader one would take its
+/// requests.
 // Traefik: serves both, and the longer rule wins.
-pub(super) fn resolve(routes: &mut [AttachedRoute]) {
+pub(super) fn resolve(view: &ClusterView<'_>, routes: &mut [AttachedRoute]) {
     if !routes.iter().any(|(route, ..)| route.kind == Kind::GrpcRoute) {
         return;
     }
@@ -30,25 +33,28 @@ pub(super) fn resolve(routes: &mut [AttachedRoute]) {
         let other = if route.kind == Kind::HttpRoute { Kind::GrpcRoute } else { Kind::HttpRoute };
         for parent in &mut *parents {
             let mut conflict = None;
-            parent.attachments.retain(|on| {
+            parent.attachments.retain_mut(|on| {
                 let place = (other, on.owner.clone(), on.listener_index);
-                let owner = taken.get(&place).and_then(|names| names.owner(&on.hostnames));
-                if let Some(owner) = owner {
-                    accepting.remove(&(on.owner.clone(), on.listener_index));
-                    conflict = Some(format!(
-                        "listener {} has an older {} {owner} for the same hostname",
-                        on.listener,
-                        other.name()
-                    ));
-                }
-                owner.is_none()
+                let Some(names) = taken.get(&place) else { return true };
+                let Some(owner) = names.owner(&on.hostnames) else { return true };
+                accepting.remove(&(on.owner.clone(), on.listener_index));
+                conflict = Some(format!(
+                    "listener {} has an older {} {owner} for the same hostname",
+                    on.listener,
+                    other.name()
+                ));
+                on.is_displaced = true;
+                may_have_guard(view, &route.namespace, &route.spec)
+                    && names.leave_own_hostnames(on, &route.namespace)
             });
-            if let Some(message) = conflict.filter(|_| parent.attachments.is_empty()) {
+            let is_rejected = parent.attachments.iter().all(|on| on.is_displaced);
+            if let Some(message) = conflict.filter(|_| is_rejected) {
                 parent.accepted_condition =
                     Condition::new_false("Accepted", HOSTNAME_CONFLICT, message);
             }
         }
-        for on in parents.iter().flat_map(|parent| &parent.attachments) {
+        let attachments = parents.iter().flat_map(|parent| &parent.attachments);
+        for on in attachments.filter(|on| !on.is_displaced) {
             let names = taken.entry((route.kind, on.owner.clone(), on.listener_index)).or_default();
             names.add(&on.hostnames, &route.id);
         }
@@ -74,6 +80,22 @@ impl HostnameOwners {
             }
             self.owners.entry(name).or_insert_with(|| route.to_owned());
         }
+    }
+
+    /// Removes the hostnames that a route of the same namespace serves from a displaced attachment.
+    /// Returns `true` if any remain.
+    fn leave_own_hostnames(&self, on: &mut Attachment, namespace: &str) -> bool {
+        let is_own = |hostname: &str| {
+            self.owners.iter().any(|(name, route)| {
+                (name.is_empty() || covers_hostname(name, hostname))
+                    && route.split('/').next() == Some(namespace)
+            })
+        };
+        if on.hostnames.is_empty() {
+            return !is_own("");
+        }
+        on.hostnames.retain(|hostname| !is_own(hostname));
+        !on.hostnames.is_empty()
     }
 
     /// Returns a route that overlaps one of these hostnames.

@@ -225,7 +225,7 @@ impl HttpRouteBuilder<'_> {
         if attachment.overlaps_other_hosts {
             router.host_rank = host_rank(attachment.hostnames.first().map_or("", String::as_str));
         }
-        if attachment.is_closed {
+        if attachment.is_closed || attachment.is_displaced {
             router.service = self.output.add_not_found_service(&resolved.location);
         } else if resolved.has_invalid_filter {
             router.service = format!("{name}-err-wrr");

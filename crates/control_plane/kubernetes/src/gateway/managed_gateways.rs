@@ -149,7 +149,7 @@ impl Inventory {
                 routes.push((Arc::clone(route), parents, accepting));
             }
         }
-        http_grpc_conflicts::resolve(&mut routes);
+        http_grpc_conflicts::resolve(view, &mut routes);
         listener_isolation::enforce(&served, &mut routes);
         tcp_udp_conflicts::resolve(&mut routes);
         frontend_mtls::resolve_hostname_conflicts(&mut routes);
@@ -255,7 +255,8 @@ fn policy_ancestors(
     }
     for (route, parents) in routes {
         let attachments = parents.iter().flat_map(|parent| &parent.attachments);
-        let attachments: Vec<_> = attachments.filter(|on| !on.is_closed).collect();
+        let attachments: Vec<_> =
+            attachments.filter(|on| !on.is_closed && !on.is_displaced).collect();
         if attachments.is_empty() {
             continue;
         }

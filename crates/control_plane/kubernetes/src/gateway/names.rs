@@ -54,6 +54,7 @@ mod tests {
             tls_options: String::new(),
             requires_client_cert: false,
             is_closed: false,
+            is_displaced: false,
             overlaps_other_hosts: false,
             hostnames: Vec::new(),
             excluded_hostnames: Vec::new(),

@@ -268,6 +268,38 @@ fn older_route_wins_http_and_grpc_hostname_conflict() {
 }
 
 #[test]
+fn guarded_route_that_loses_to_a_grpc_route_fails_closed() {
+    let check = |grpc_route: &str, expected: &[&str]| {
+        let listener = json!({"name": "http", "port": 80, "protocol": "HTTP", "allowedRoutes": {"namespaces": {"from": "All"}}});
+        let gateway = json!({"gatewayClassName": "ours", "listeners": [listener]});
+        let spec = |hostnames: &[&str], filters: Value| {
+            let rules = json!([{"filters": filters, "backendRefs": [{"name": "web", "port": 80}]}]);
+            json!({"parentRefs": [{"namespace": "shop", "name": "gw"}], "hostnames": hostnames, "rules": rules})
+        };
+        let login = json!([{"type": "ExtensionRef", "extensionRef": {"group": "traefik.io", "kind": "Middleware", "name": "login"}}]);
+        let cluster = cluster([
+            object(Kind::Gateway, "shop/gw", gateway),
+            object_of(Kind::GrpcRoute, grpc_route, "1", spec(&["b.test"], json!([]))),
+            object_of(Kind::HttpRoute, "shop/r", "2", spec(&["a.test", "b.test"], login)),
+        ]);
+        let (configuration, statuses) = translated(Settings::default(), &cluster);
+        let accepted = conditions(&status(&statuses, "HTTPRoute shop/r")[0]).remove(0);
+        assert_eq!(accepted, "Accepted=False HostnameConflict");
+        assert_eq!(status(&statuses, "Gateway shop/gw")["listeners"][0]["attachedRoutes"], 1);
+        let http = configuration.http;
+        let is_closed = |hostname: &&str| {
+            let routers = http.routers.values().filter(|router| router.rule.contains(*hostname));
+            let services = routers.filter_map(|router| http.services.get(&router.service));
+            services.filter_map(|it| it.answer.as_ref()).any(|answer| answer.status == 404)
+        };
+        let closed: Vec<&str> = ["a.test", "b.test"].into_iter().filter(is_closed).collect();
+        assert_eq!(closed, expected);
+    };
+    check("guest/r", &["a.test", "b.test"]);
+    check("shop/r", &["a.test"]);
+}
+
+#[test]
 fn status_address_service_is_watched_in_its_own_namespace() {
     let settings = json!({"namespaces": ["shop"], "statusAddress": {"service": {"name": "a", "namespace": "ferrovia"}}});
     let settings: Settings = serde_json::from_value(settings).expect("settings");
