@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::annotations::{self, AnnotationDiagnostic, PREFIX};
 use super::canaries::{Canaries, Canary};
 use super::path_owners::PathOwners;
-use super::{modsecurity, precedence};
+use super::{modsecurity, precedence, regex_paths};
 use crate::ingress::spec::{Backend, IngressSpec, Path, PathType, ServiceBackend};
 use crate::object_store::{ClusterView, Kind, Object};
 
@@ -113,20 +113,6 @@ impl Ingress {
 }
 
 impl Location {
-    /// Returns `true` if the path is a regex. A rejected Ingress only affects its own paths.
-    pub(super) fn is_regex(&self, host: &Host) -> bool {
-        let Ingress { object, is_rejected, is_restricted, .. } = &*self.ingress;
-        // Taken literally, such a path would leave its requests to a broader one.
-        let is_meant_as_regex = || {
-            object.nginx_annotation("use-regex").is_some()
-                && object.nginx_flag("use-regex").is_none()
-                && !is_valid_strict_path(self.path())
-        };
-        host.uses_regex
-            || *is_rejected && enables_regex(object)
-            || *is_restricted && is_meant_as_regex()
-    }
-
     pub(super) fn spec_path(&self) -> Option<&Path> {
         self.ingress.path(self.rule_index, self.path_index?)
     }
@@ -264,7 +250,7 @@ fn rejection_reason(
 
 /// Returns `true` if the path has only letters, digits and `.`, `_`, `-`, `/`, as ingress-nginx
 /// requires.
-fn is_valid_strict_path(path: &str) -> bool {
+pub(super) fn is_valid_strict_path(path: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte);
     path.is_empty() || path.starts_with('/') && path.bytes().all(is_plain)
 }
@@ -438,17 +424,7 @@ impl Host {
         let served = || self.locations.iter().filter(|location| !location.ingress.is_rejected);
         let aliases = served().flat_map(|location| location.aliases.clone());
         let aliases: BTreeSet<String> = aliases.collect();
-        let rewrites = |location: &Location, path: &str| {
-            let target = location.ingress.object.nginx_annotation("rewrite-target");
-            target.is_some_and(|target| target != path)
-                || location.ingress.object.nginx_flag("use-regex") == Some(true)
-        };
-        // If there is no root path, ingress-nginx adds one with the annotations of the oldest
-        // Ingress.
-        let has_root = served().any(|location| location.path() == "/");
-        let added = served().next().filter(|_| !has_root);
-        self.uses_regex = served().any(|location| rewrites(location, location.path()))
-            || added.is_some_and(|location| rewrites(location, "/"));
+        self.uses_regex = regex_paths::uses_regex(served());
         self.has_restricted_paths = served().any(|location| location.ingress.is_restricted);
         let mut paths: Vec<String> =
             self.locations.iter().map(|location| location.path().to_owned()).collect();
@@ -463,11 +439,6 @@ impl Host {
             location.seniority = ingresses.len() - ingresses.partition_point(|it| !is_newer(it));
         }
     }
-}
-
-fn enables_regex(ingress: &Object) -> bool {
-    ingress.nginx_flag("use-regex") == Some(true)
-        || ingress.nginx_annotation("rewrite-target").is_some()
 }
 
 /// Returns `true` if an alias is a hostname or a wildcard below a domain. A bare `*` would capture

@@ -17,6 +17,7 @@ mod names;
 mod path_normalization;
 mod path_owners;
 mod precedence;
+mod regex_paths;
 mod routes;
 mod secrets;
 mod snippet_timeouts;
