@@ -47,6 +47,8 @@ pub(super) struct Host {
     pub(super) locations: Vec<Location>,
     /// Whether paths are case-insensitive regexes.
     pub(super) uses_regex: bool,
+    /// The namespaces whose public paths are exempt from that.
+    pub(super) plain_namespaces: BTreeSet<String>,
     /// Whether access to some paths is restricted.
     has_restricted_paths: bool,
     pub(super) server_snippet: String,
@@ -425,6 +427,9 @@ impl Host {
         let aliases = served().flat_map(|location| location.aliases.clone());
         let aliases: BTreeSet<String> = aliases.collect();
         self.uses_regex = regex_paths::uses_regex(served());
+        if self.uses_regex {
+            self.plain_namespaces = regex_paths::plain_namespaces(&self.locations);
+        }
         self.has_restricted_paths = served().any(|location| location.ingress.is_restricted);
         let mut paths: Vec<String> =
             self.locations.iter().map(|location| location.path().to_owned()).collect();

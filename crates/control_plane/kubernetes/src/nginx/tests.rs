@@ -726,3 +726,27 @@ fn auth_proxy_set_headers_loads_config_map_or_fails_closed() {
                     proxy_set_header \"X-Note\" \"a\\\"; return 200; #\\\\\";\n";
     assert_eq!(auth(&rig.read().0).expect("a login").snippet, expected);
 }
+
+#[test]
+fn regex_of_another_namespace_does_not_widen_a_path_past_its_guard() {
+    let check = |root: Value, namespace: &str, expected: &str| {
+        let mut rig = Rig::new(Settings::default());
+        rig.ingress("all", root, "a.test", ROOT);
+        rig.ingress("open", json!({}), "a.test", &[("/api", "Exact")]);
+        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+        let paths = json!([{"path": "/other", "pathType": "Prefix", "backend": backend}]);
+        let other = json!({
+            "metadata": {"namespace": namespace, "annotations": {"nginx.ingress.kubernetes.io/use-regex": "true"}},
+            "spec": {"ingressClassName": "nginx", "rules": [{"host": "a.test", "http": {"paths": paths}}]},
+        });
+        rig.set(Kind::Ingress, "other", other);
+        let (http, _) = rig.read();
+        let (open, all) = ("shop-open-rule-0-path-0", "shop-all-rule-0-path-0");
+        assert_eq!(http.routers[open].rule, format!("Host(\"a.test\") && {expected}"));
+        assert!(priority(&http, open) > priority(&http, all));
+    };
+    let guard = || json!({"allowlist-source-range": "10.0.0.0/8"});
+    check(guard(), "guest", r#"Path("/api")"#);
+    check(guard(), "shop", r#"PathRegexp("(?i)^/api")"#);
+    check(json!({}), "guest", r#"PathRegexp("(?i)^/api")"#);
+}
