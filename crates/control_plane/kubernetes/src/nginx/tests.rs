@@ -750,3 +750,15 @@ fn regex_of_another_namespace_does_not_widen_a_path_past_its_guard() {
     check(guard(), "shop", r#"PathRegexp("(?i)^/api")"#);
     check(json!({}), "guest", r#"PathRegexp("(?i)^/api")"#);
 }
+
+#[test]
+fn error_pages_are_fetched_over_plain_http() {
+    let mut rig = Rig::new(Settings::default());
+    let annotations =
+        json!({"backend-protocol": "HTTPS", "custom-http-errors": "404", "default-backend": "web"});
+    rig.ingress("site", annotations, "a.test", ROOT);
+    let (http, _) = rig.read();
+    let service = &http.services["default-backend-shop-site-rule-0-path-0"];
+    let balancer = service.load_balancer.as_ref().expect("servers");
+    assert_eq!(balancer.servers[0].url, "http://10.0.0.1:8080");
+}

@@ -23,15 +23,8 @@ impl HostRouterBuilder<'_> {
         let namespace = &context.ingress.namespace;
         let servers = backends::first_port_servers(settings, self.view, namespace, name);
         let service = format!("default-backend-{router}");
-        let scheme = backends::backend_scheme(context.ingress);
-        let made = backends::build_service(
-            context.ingress,
-            scheme,
-            "/",
-            servers,
-            String::new(),
-            String::new(),
-        );
+        // As in ingress-nginx, `backend-protocol` does not apply to error pages.
+        let made = backends::build_plain_service(servers);
         self.output.add_service(service.clone(), made, &context.source_location);
         Some(service)
     }
