@@ -61,8 +61,7 @@ impl CgiGateway {
     }
 
     pub(crate) fn on_response(response: &mut Response) -> LocalFuture<'_, MiddlewareFlow> {
-        let buffering = response.headers.get(X_ACCEL_BUFFERING);
-        if !buffering.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"no")) {
+        if !declines_buffering(response) {
             response.body = read_ahead(response.body.take());
         }
         ready(MiddlewareFlow::Continue)
@@ -146,6 +145,12 @@ pub(crate) fn parse_request_uri_source(
         )),
         source => Ok(source),
     }
+}
+
+/// Returns `true` if an upstream asks for its response to be streamed, as it would ask nginx.
+pub(crate) fn declines_buffering(response: &Response) -> bool {
+    let buffering = response.headers.get(X_ACCEL_BUFFERING);
+    buffering.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"no"))
 }
 
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");

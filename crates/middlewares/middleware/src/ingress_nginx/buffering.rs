@@ -9,6 +9,7 @@ use http::StatusCode;
 use spool::{SpoolLimits, spool};
 
 use crate::buffering::spool_error_response;
+use crate::cgi_gateway::declines_buffering;
 
 pub(super) struct Buffering {
     request_limits: Option<SpoolLimits>,
@@ -56,7 +57,9 @@ impl AsyncMiddleware for Buffering {
         _state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
         let response = &mut exchange.response;
-        let is_needed = matches!(response.body, Body::Stream(_)) && response.upgrade.is_none();
+        let is_needed = matches!(response.body, Body::Stream(_))
+            && response.upgrade.is_none()
+            && !declines_buffering(response);
         let Some(bytes) = self.response_buffer_bytes.filter(|_| is_needed) else {
             return ready(MiddlewareFlow::Continue);
         };
@@ -113,6 +116,20 @@ mod tests {
         let is_whole = matches!(exchange.response.body, Body::Full(_));
         assert_eq!(is_whole, body.len() <= 3);
         assert_eq!(fixture::read_to_end(exchange.response.body.take()), body.as_bytes());
+    }
+
+    #[test]
+    fn response_that_declines_buffering_is_streamed() {
+        let settings = NginxBuffering { requests: None, response_bytes: Some(100) };
+        let middleware = Buffering::new(&settings).expect("valid settings");
+        let mut exchange = fixture::exchange("GET", "http://h/");
+        exchange.response.headers.append(
+            http::HeaderName::from_static("x-accel-buffering"),
+            http::HeaderValue::from_static("no"),
+        );
+        exchange.response.body = ScriptedBody::build(None, vec![ScriptedBodyStep::Data("event")]);
+        fixture::block_on(middleware.on_response(&mut exchange, &mut None));
+        assert!(matches!(exchange.response.body, Body::Stream(_)));
     }
 
     #[test]
