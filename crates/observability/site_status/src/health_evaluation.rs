@@ -103,7 +103,7 @@ impl<'a> HealthEvaluation<'a> {
     fn add_site(&mut self, site: &'a Site) {
         let key = AlertKey::site(&site.hostname);
         let mut routes = Vec::from_iter(site.routers.iter().map(|it| self.site_route(it, site)));
-        if has_code(&routes[0].evidence.verdicts, Code::RequestsMaintenance) {
+        if is_closed_on_purpose(&routes) {
             let open = self.open_parts(&key).cloned().chain([key.clone()]);
             return self.all.extend(open.map(|key| (key, SiteHealth::Maintenance)));
         }
@@ -338,6 +338,17 @@ impl<'a> HealthEvaluation<'a> {
         }
         (self.all, self.memory)
     }
+}
+
+/// Returns `true` if a whole site is in maintenance. One path with a fixed error is not enough.
+fn is_closed_on_purpose(routes: &[SiteRoute<'_>]) -> bool {
+    let is_closed =
+        |route: &SiteRoute<'_>| has_code(&route.evidence.verdicts, Code::RequestsMaintenance);
+    let Some((main, others)) = routes.split_first() else { return false };
+    let serves_all_paths = main.router.condition_count == 0;
+    is_closed(main)
+        && (serves_all_paths
+            || others.iter().all(|it| it.router.is_https_redirect || is_closed(it)))
 }
 
 /// A forgotten drain may be why no server is left.

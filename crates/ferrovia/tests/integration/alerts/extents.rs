@@ -85,6 +85,22 @@ fn empty_service_is_an_outage_only_if_it_lost_its_servers_even_after_a_restart()
 }
 
 #[test]
+fn path_with_a_fixed_error_hides_no_outage_of_another_path() {
+    let [upstream, api, hook] = [(); 3].map(|()| HttpReceiver::start());
+    let node = Node::start(&upstream, webhook(&hook), json!({}));
+    api.respond_with(HttpReceiver::BROKEN);
+    let rule = "Host(`paths`) && PathPrefix(`/api/v2`)";
+    let mut file: Value = site("api", rule, &[&api]).parse().expect("JSON");
+    file["http"]["routers"]["old"] =
+        json!({"rule": "Host(`paths`) && PathPrefix(`/old`)", "service": "retired"});
+    file["http"]["services"]["retired"] = json!({"answer": {"status": 503}});
+    file["http"]["services"]["api"]["loadBalancer"]["healthCheck"] =
+        json!({"path": "/", "interval": "100ms"});
+    node.directory.replace("dynamic/paths.yml", file.to_string());
+    expect(&hook, &["site firing"]);
+}
+
+#[test]
 fn failure_of_most_servers_is_an_error() {
     let [good, one, two, hook] = [(); 4].map(|()| HttpReceiver::start());
     let destinations = json!({"pager": {"url": hook.url(), "warnings": false}});
