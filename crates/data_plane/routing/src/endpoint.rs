@@ -68,8 +68,8 @@ pub struct Endpoint {
     pub(crate) needs_watch: AtomicBool,
     /// The number of workers that have connections or requests which these options would close.
     pub watcher_count: LiveGauge,
-    /// TCP and UDP traffic totals, and failed HTTP connections.
-    pub totals: Layer4Totals,
+    /// TCP and UDP traffic totals, and HTTP failures.
+    pub totals: EndpointTotals,
     pub last_failures: ServerLastFailures,
     pub outcomes: RecentOutcomes,
     /// Unique in the process; pools are keyed by it.
@@ -84,18 +84,20 @@ pub struct Endpoint {
 
 /// Totals since the server was configured.
 #[derive(Debug, Default)]
-pub struct Layer4Totals {
+pub struct EndpointTotals {
     /// Connections or UDP sessions.
     pub connections: AtomicU64,
     /// Failed connection attempts.
     pub failures: AtomicU64,
+    /// HTTP requests that it has failed, by a server error or without a response.
+    pub request_errors: AtomicU64,
     /// Bytes sent to the server on closed connections.
     pub bytes_sent: AtomicU64,
     /// Bytes received from the server on closed connections.
     pub bytes_received: AtomicU64,
 }
 
-impl Layer4Totals {
+impl EndpointTotals {
     /// Records a closed connection or session.
     pub fn record_bytes(&self, sent: u64, received: u64) {
         self.bytes_sent.fetch_add(sent, Ordering::Relaxed);
@@ -143,7 +145,7 @@ impl Endpoint {
             open_connections: LiveGauge::default(),
             closes_when_down: AtomicBool::new(false),
             watcher_count: LiveGauge::default(),
-            totals: Layer4Totals::default(),
+            totals: EndpointTotals::default(),
             last_failures: ServerLastFailures::default(),
             outcomes: RecentOutcomes::default(),
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),

@@ -48,6 +48,7 @@ pub(super) fn append_families(
     }
     if selection.includes_servers {
         families.push(server_connections(state));
+        families.extend(server_errors(state));
         families.extend(layer4::collect_families(state));
     }
     if let Some(data_plane) = hub.data_plane.get().and_then(std::sync::Weak::upgrade) {
@@ -269,6 +270,26 @@ fn servers_up(state: &ControlPlaneState) -> MetricFamilySnapshot {
     family.sort();
     family.samples.dedup_by(|one, other| one.labels == other.labels);
     family
+}
+
+/// Reports only servers that have failed, because there may be many thousands of others.
+fn server_errors(state: &ControlPlaneState) -> Option<MetricFamilySnapshot> {
+    let help = "Requests that a server has failed, by a server error or without a response.";
+    let name = "ferrovia_service_server_errors_total";
+    let mut family = MetricFamilySnapshot::new(name, help, MetricKind::Counter);
+    for (service, info) in &state.runtime.services {
+        for server in info.servers() {
+            let count =
+                server.endpoint.totals.request_errors.load(std::sync::atomic::Ordering::Relaxed);
+            if count > 0 {
+                let url = redact_url(&server.url);
+                family.push_sample(&[("service", service), ("url", &url)], count as f64);
+            }
+        }
+    }
+    family.sort();
+    family.samples.dedup_by(|one, other| one.labels == other.labels);
+    Some(family).filter(|family| !family.samples.is_empty())
 }
 
 /// Reports only services that can queue.

@@ -43,6 +43,7 @@ pub(crate) fn record_failure(attempt: &Attempt<'_>, result: &Result<Response, Pr
             endpoint.record_failure(stage, now, || failure.message());
         }
     }
+    endpoint.totals.request_errors.fetch_add(1, Ordering::Relaxed);
     if let Err(failure) = result
         && failure.is_unreachable()
     {

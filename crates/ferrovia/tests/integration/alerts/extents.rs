@@ -60,6 +60,8 @@ fn failing_server_is_a_warning_that_a_destination_can_turn_off() {
     visit_until(1);
     assert_eq!(hook.alerts()[0]["severity"], "warning");
     node.wait_for("/metrics", "ferrovia_alerts{kind=\"site\"} 0");
+    let labels = format!("service=\"pair@file\",url=\"{}\"", bad.url());
+    node.wait_for("/metrics", &format!("ferrovia_service_server_errors_total{{{labels}}} "));
     bad.respond_with(200);
     visit_until(2);
     node.directory.replace("dynamic/r.yml", site("pair", SHOP, &[]));
