@@ -25,6 +25,12 @@ struct TokenResponse {
     expires_in: Option<Value>,
 }
 
+/// Returns `true` if the status says nothing about the user or the tokens.
+fn is_temporary_failure(status: StatusCode) -> bool {
+    status.is_server_error()
+        || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS)
+}
+
 impl Inner {
     pub(super) async fn request_tokens(
         &self,
@@ -39,8 +45,10 @@ impl Inner {
             let word = error.as_ref().and_then(|error| error.get("error")?.as_str());
             let is_word =
                 |word: &&str| word.bytes().all(|it| it.is_ascii_lowercase() || it == b'_');
+            // A proxy in front of a stopped provider may have no route to it.
+            let is_unrouted = response.status == StatusCode::NOT_FOUND && word.is_none();
             return Err(match word.filter(is_word) {
-                _ if response.status.is_server_error() => {
+                _ if is_temporary_failure(response.status) || is_unrouted => {
                     AuthServerError(format!("token endpoint returned {}", response.status).into())
                         .into()
                 }
@@ -202,7 +210,7 @@ impl Inner {
         let response = self.settings.http_client.send(request, true).await;
         let response = response.map_err(|error| AuthServerError(error.to_string().into()))?;
         let status = response.status;
-        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+        if is_temporary_failure(status) {
             return Err(
                 AuthServerError(format!("UserInfo endpoint returned {status}").into()).into()
             );

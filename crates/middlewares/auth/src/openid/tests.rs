@@ -237,6 +237,25 @@ async fn introspection_reports_whether_token_is_active() {
 }
 
 #[tokio::test]
+async fn overloaded_or_unrouted_token_endpoint_is_an_outage() {
+    let fake = Fake::start();
+    let provider = fake.provider(|_| {});
+    for (status, body, is_outage) in [
+        (503, json!(""), true),
+        (408, json!(""), true),
+        (429, json!({"error": "too_many_requests"}), true),
+        (404, json!("404 page not found"), true),
+        (404, json!({"error": "invalid_grant"}), false),
+        (400, json!({"error": "invalid_grant"}), false),
+        (401, json!(""), false),
+    ] {
+        fake.says("/token", status, body);
+        let error = log_in(&provider).await.err().expect("an error");
+        assert_eq!(matches!(error, TokenRequestError::Away(_)), is_outage, "{status} {error}");
+    }
+}
+
+#[tokio::test]
 async fn userinfo_outage_fails_login() {
     let fake = Fake::start();
     let provider = fake.provider(|_| {});
