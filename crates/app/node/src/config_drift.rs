@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{Cluster, ConfigDrift, content_version};
-use control::{
-    ConfigInventory, ControlPlaneState, ExportedFileTimes, ObjectDifference, modified_at,
-};
+use control::{ConfigInventory, ControlPlaneState, ExportedFileVersions, ObjectDifference};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -53,7 +51,7 @@ pub async fn monitor(cluster: Cluster, state: watch::Receiver<Arc<ControlPlaneSt
 
 struct OwnInventory {
     generation: u64,
-    file_times: ExportedFileTimes,
+    file_versions: ExportedFileVersions,
     /// The inventory as JSON, which takes less memory.
     document: Bytes,
     version: String,
@@ -65,13 +63,12 @@ impl OwnInventory {
         let exported = state.export();
         let document = serde_json::to_vec(&ConfigInventory::new(&exported)).unwrap_or_default();
         let version = content_version(&document);
-        let (generation, file_times) = (state.generation, exported.file_times);
-        Self { generation, file_times, document: document.into(), version }
+        let (generation, file_versions) = (state.generation, exported.file_versions);
+        Self { generation, file_versions, document: document.into(), version }
     }
 
     fn is_outdated(&self, state: &ControlPlaneState) -> bool {
-        self.generation != state.generation
-            || self.file_times.iter().any(|(file, time)| modified_at(file) != *time)
+        self.generation != state.generation || !self.file_versions.are_current()
     }
 }
 

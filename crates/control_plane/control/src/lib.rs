@@ -84,9 +84,9 @@ pub use self::object_locations::ObjectLocator;
 pub use self::readiness::Readiness;
 pub use self::remote_configuration::fragment_export::{FragmentExporter, fragment_keys};
 pub use self::remote_configuration::{
-    ConfigInventory, ExportedConfig, ExportedFileTimes, ExportedProviderConfig, FragmentContents,
-    FragmentDecoder, ObjectDifference, ProviderListError, WireFormatVersion, assemble_providers,
-    decode_providers, detach_optional_fields, encode_providers, merge_json, modified_at,
+    ConfigInventory, ExportedConfig, ExportedFileVersions, ExportedProviderConfig,
+    FragmentContents, FragmentDecoder, ObjectDifference, ProviderListError, WireFormatVersion,
+    assemble_providers, decode_providers, detach_optional_fields, encode_providers, merge_json,
     unknown_section_diagnostic, write_changed_defaults,
 };
 pub use self::requested_entry_points::with_entry_points;

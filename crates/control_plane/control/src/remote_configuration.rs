@@ -14,10 +14,8 @@ mod router_access;
 mod srv_marker;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use bytes::Bytes;
 use config::Diagnostic;
@@ -27,6 +25,7 @@ use config::secret_resource_refs::{LocalResource, SecretOrResourceOption, String
 use provider_api::MergedProviderConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use storage::file_watch::FileFingerprint;
 
 pub use self::changed_defaults::write_changed_defaults;
 pub use self::decoder::{ProviderListError, decode_providers, unknown_section_diagnostic};
@@ -135,12 +134,30 @@ pub struct ExportedConfig {
     /// The contents of files and environment variables, keyed by their names in middleware
     /// settings.
     pub files: BTreeMap<String, Bytes>,
-    pub file_times: ExportedFileTimes,
+    pub file_versions: ExportedFileVersions,
 }
 
-/// The exported files and their modification times, without those of `tls.certificates`: a change
-/// to one of these causes a new generation.
-pub type ExportedFileTimes = Vec<(PathBuf, Option<SystemTime>)>;
+/// The exported files and their fingerprints, without those of `tls.certificates`: a change to one
+/// of these causes a new generation.
+#[derive(Default)]
+pub struct ExportedFileVersions(Vec<(PathBuf, Option<FileFingerprint>)>);
+
+impl ExportedFileVersions {
+    /// Call it before reading the file, so that a change in between is noticed.
+    fn record(&mut self, file: &Path) {
+        self.0.push((file.to_owned(), FileFingerprint::from_path(file)));
+    }
+
+    /// Returns `true` if no file has changed since the export.
+    pub fn are_current(&self) -> bool {
+        self.0.iter().all(|(file, version)| FileFingerprint::from_path(file) == *version)
+    }
+
+    /// Returns the files that existed at the export.
+    pub fn existing_files(&self) -> impl Iterator<Item = &Path> {
+        self.0.iter().filter(|(_, version)| version.is_some()).map(|(file, _)| file.as_path())
+    }
+}
 
 impl ExportedProviderConfig {
     /// Returns a provider without objects.
@@ -202,11 +219,6 @@ fn export_key(reference: &SecretOrResourceOption<'_>) -> Option<String> {
             None
         }
     }
-}
-
-/// Returns a file's modification time.
-pub fn modified_at(file: &std::path::Path) -> Option<SystemTime> {
-    fs::metadata(file).and_then(|facts| facts.modified()).ok()
 }
 
 const CLOSED_SUFFIX: &str = "@closed";

@@ -9,7 +9,7 @@ use cluster::{
     Cluster, ConfigObject, LoadedFiles, ProviderOutput, Revision, SnapshotPublisher, SourceKind,
     split_object_key,
 };
-use control::{ControlPlaneState, FragmentExporter, WireFormatVersion, fragment_keys, modified_at};
+use control::{ControlPlaneState, FragmentExporter, WireFormatVersion, fragment_keys};
 use exchange::AcmeHttpChallenges;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -149,8 +149,7 @@ struct Read {
 
 impl Read {
     fn is_current(&self, inputs: &Inputs) -> bool {
-        self.inputs == *inputs
-            && self.exporter.file_times.iter().all(|(file, time)| modified_at(file) == *time)
+        self.inputs == *inputs && self.exporter.file_versions.are_current()
     }
 
     /// Blocks on file reads.
@@ -197,8 +196,8 @@ impl Read {
     /// Returns [`ProviderOutput::unread_keys`]. A file that vanishes later is a revocation.
     fn find_unread_keys(&mut self, state: &ControlPlaneState, head: &Revision) -> BTreeSet<String> {
         let mut missing = Vec::from_iter(self.exporter.missing_files.iter().cloned());
-        let files = self.exporter.file_times.iter().filter(|(_, modified)| modified.is_some());
-        let mut files = BTreeSet::from_iter(files.map(|(it, _)| it.to_string_lossy().into_owned()));
+        let files = self.exporter.file_versions.existing_files();
+        let mut files = BTreeSet::from_iter(files.map(|it| it.to_string_lossy().into_owned()));
         missing.iter().for_each(|(file, _)| _ = files.remove(file));
         self.read_files.extend(files);
         missing.retain(|(file, _)| !self.read_files.contains(file));

@@ -16,8 +16,8 @@ use exchange::{MiddlewareFactory, WatchedPath};
 use routing::split_name;
 
 use super::{
-    CLOSED_SUFFIX, ExportedConfig, ExportedFileTimes, ExportedProviderConfig, SHARED_PROVIDER,
-    export_key, modified_at,
+    CLOSED_SUFFIX, ExportedConfig, ExportedFileVersions, ExportedProviderConfig, SHARED_PROVIDER,
+    export_key,
 };
 use crate::ControlPlaneState;
 use crate::aggregate::{DEFAULT_TLS_NAME, INTERNAL_PROVIDER};
@@ -34,8 +34,12 @@ impl ControlPlaneState {
         };
         let mut providers = group_by_provider(evaluated);
         providers.values_mut().for_each(|given| files.embed(&mut given.configuration));
-        let FileEmbedder { file_times, contents, .. } = files;
-        ExportedConfig { providers: providers.into_values().collect(), files: contents, file_times }
+        let FileEmbedder { file_versions, contents, .. } = files;
+        ExportedConfig {
+            providers: providers.into_values().collect(),
+            files: contents,
+            file_versions,
+        }
     }
 
     /// Returns the names of the resolvers with on-demand TLS.
@@ -142,7 +146,7 @@ fn distribute_objects<'a, T: Clone + 'a, Map: Extend<(String, T)>>(
 /// Collects the contents of referenced files. Certificates and user lists are inlined.
 pub(super) struct FileEmbedder<'a> {
     factory: &'a dyn MiddlewareFactory,
-    pub(super) file_times: ExportedFileTimes,
+    pub(super) file_versions: ExportedFileVersions,
     pub(super) contents: BTreeMap<String, Bytes>,
     /// The files that could not be read.
     pub(super) missing: Vec<String>,
@@ -154,7 +158,7 @@ impl<'a> FileEmbedder<'a> {
     pub(super) fn new(factory: &'a dyn MiddlewareFactory) -> Self {
         Self {
             factory,
-            file_times: ExportedFileTimes::new(),
+            file_versions: ExportedFileVersions::default(),
             contents: BTreeMap::new(),
             missing: Vec::new(),
             on_demand_resolvers: BTreeSet::new(),
@@ -163,11 +167,11 @@ impl<'a> FileEmbedder<'a> {
 
     pub(super) fn embed(&mut self, configuration: &mut Configuration) {
         let Configuration { http, tcp, udp: _, tls } = configuration;
-        let polled_count = self.file_times.len();
+        let polled_count = self.file_versions.0.len();
         for certificate in &mut tls.certificates {
             self.inline_key_pair(&mut certificate.cert_file, &mut certificate.key_file);
         }
-        self.file_times.truncate(polled_count);
+        self.file_versions.0.truncate(polled_count);
         let defaults = tls.stores.values_mut().filter_map(|it| it.default_certificate.as_mut());
         defaults.for_each(|pair| self.inline_key_pair(&mut pair.cert_file, &mut pair.key_file));
         let authorities = tls.options.values_mut().flat_map(|it| &mut it.client_auth.ca_files);
@@ -219,15 +223,12 @@ impl<'a> FileEmbedder<'a> {
     /// Bundles all files of a rules directory into one.
     fn bundle_rules(&mut self, dir: &str) -> Option<Bytes> {
         let files = WatchedPath::Folder(dir.into()).paths_to_watch();
-        self.file_times.extend(files.into_iter().map(|file| {
-            let modified = modified_at(&file);
-            (file, modified)
-        }));
+        files.into_iter().for_each(|file| self.file_versions.record(&file));
         self.factory.bundle_waf_rules(dir)
     }
 
     fn read_content(&mut self, file: &Path) -> Option<Bytes> {
-        self.file_times.push((file.to_owned(), modified_at(file)));
+        self.file_versions.record(file);
         let content = WatchedPath::File(file.to_owned()).read_content();
         content.inspect_err(|_| self.missing.push(file.to_string_lossy().into_owned())).ok()
     }
@@ -292,7 +293,7 @@ impl<'a> FileEmbedder<'a> {
     }
 
     fn read_file(&mut self, file: &str) -> io::Result<Vec<u8>> {
-        self.file_times.push((file.into(), modified_at(file.as_ref())));
+        self.file_versions.record(Path::new(file));
         fs::read(file).inspect_err(|_| self.missing.push(file.to_owned()))
     }
 }
@@ -348,7 +349,7 @@ mod tests {
             (&auth.users[..], &*auth.users_file),
             (&["ann:x", "bob:y"].map(Account::from)[..], "")
         );
-        assert_eq!(files.file_times.len(), 1);
+        assert_eq!(files.file_versions.0.len(), 1);
         // Nothing is lost on the way.
         let given = ExportedProviderConfig {
             provider: "file".to_owned(),
@@ -359,6 +360,24 @@ mod tests {
         let read =
             decode_providers(encode_providers(&given).into(), WireFormatVersion::CURRENT, None);
         assert_eq!(read, Ok(given));
+    }
+
+    #[test]
+    fn replaced_file_outdates_the_export_even_with_the_same_modification_time() {
+        let directory = TempDir::create("replaced").expect("a folder");
+        let write = |name: &str, text: &str| {
+            let path = directory.0.join(name);
+            fs::write(&path, text).expect("a file");
+            let file = fs::File::options().write(true).open(&path).expect("the file");
+            file.set_modified(std::time::UNIX_EPOCH).expect("a time");
+            path
+        };
+        let users = write("users", "ann:x\nbob:y");
+        let mut files = FileEmbedder::new(&MiddlewareAndServiceFactory);
+        assert!(files.read_content(&users).is_some());
+        assert!(files.file_versions.are_current());
+        fs::rename(write("next", "ann:x"), &users).expect("a new version");
+        assert!(!files.file_versions.are_current());
     }
 
     #[test]

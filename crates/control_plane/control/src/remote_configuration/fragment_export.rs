@@ -18,7 +18,7 @@ use super::export::{FileEmbedder, group_by_provider};
 use super::fragments::{CERTIFICATES_SECTION, DISABLED_PREFIX, ORDER_PREFIX_BYTES, ORDER_SECTION};
 use super::optional_fields::substitute_priority;
 use super::{
-    CLOSED_SUFFIX, ExportedFileTimes, ExportedProviderConfig, SHARED_PROVIDER,
+    CLOSED_SUFFIX, ExportedFileVersions, ExportedProviderConfig, SHARED_PROVIDER,
     detach_optional_fields, encode_providers, flat_priorities, router_access, section_path,
     write_changed_defaults,
 };
@@ -34,7 +34,7 @@ pub struct FragmentExporter {
     pub router_access: HashMap<String, bool>,
     /// As in [`super::ExportedConfig`].
     pub files: BTreeMap<String, Bytes>,
-    pub file_times: ExportedFileTimes,
+    pub file_versions: ExportedFileVersions,
     /// Each file that could not be read, with the key of a middleware or TLS options that need it.
     pub missing_files: BTreeSet<(String, String)>,
     providers: BTreeMap<String, ExportedProviderConfig>,
@@ -89,7 +89,7 @@ impl FragmentExporter {
         }
         let declarations = state.static_configuration.plugin_declarations();
         self.router_access = router_access::by_key(evaluated, declarations);
-        (self.files, self.file_times) = (files.contents, files.file_times);
+        (self.files, self.file_versions) = (files.contents, files.file_versions);
     }
 }
 
