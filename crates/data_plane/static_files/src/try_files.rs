@@ -20,8 +20,11 @@ impl TryFilesEntry {
         }
         let is_dir = text.ends_with('/');
         let (before, after) = match text.split_once("{path}") {
-            Some((before, after)) => (before, Some(after.to_owned())),
-            None => (text, None),
+            // The request path starts with a slash, which `RequestPath` omits.
+            Some((before, after)) => {
+                (format!("{}/", before.trim_end_matches('/')), Some(after.to_owned()))
+            }
+            None => (text.to_owned(), None),
         };
         Ok(Self { prefix: before.trim_start_matches('/').to_owned(), suffix: after, is_dir })
     }

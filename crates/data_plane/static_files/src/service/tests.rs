@@ -153,6 +153,17 @@ fn try_files_candidates_are_checked_in_order() {
 }
 
 #[test]
+fn try_files_prefix_is_a_directory_with_or_without_its_slash() {
+    for entry in ["/public{path}", "/public/{path}"] {
+        let site = Site::new("prefix", |settings| settings.try_files = vec![entry.to_owned()]);
+        site.folder.write("public/a.txt", "public");
+        site.folder.write("public-old/a.txt", "private");
+        site.check("/a.txt", 200, "public");
+        site.check("/-old/a.txt", 404, "Not Found");
+    }
+}
+
+#[test]
 fn absolute_directory_redirect_uses_original_path_and_is_never_an_open_redirect() {
     let site = Site::new("absolute", |settings| settings.absolute_redirects = true);
     site.folder.write("news/index.html", "news");
