@@ -242,10 +242,10 @@ impl FileResolver {
                 None => self.resolve_file(root, &path, accepted),
             };
         }
-        let opened = match ignore_not_found(root.open(&path))? {
-            Some(opened) if opened.metadata()?.is_dir() => opened,
+        match ignore_not_found(root.open_for_stat(&path))? {
+            Some(found) if found.metadata()?.is_dir() => {}
             _ => return Ok(None),
-        };
+        }
         // Relative links in the page need the trailing slash.
         let is_named = request_path.is_dir || candidate.suffix.is_none();
         for name in self
@@ -265,7 +265,8 @@ impl FileResolver {
             (false, _) => None,
             (true, false) => Some(LookupOutcome::Folder),
             (true, true) => {
-                Some(LookupOutcome::Page(listing::render(root, opened, &path, &self.hide_rules)?))
+                let dir = root.open(&path)?;
+                Some(LookupOutcome::Page(listing::render(root, dir, &path, &self.hide_rules)?))
             }
         })
     }

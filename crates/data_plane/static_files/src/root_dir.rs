@@ -39,7 +39,7 @@ impl RootDir {
     }
 
     pub(crate) fn open(&self) -> io::Result<OpenRootDir> {
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let flags = system::OPEN_FOR_STAT | OFlags::DIRECTORY | OFlags::CLOEXEC;
         Ok(OpenRootDir {
             handle: rustix::fs::open(&self.root, flags, Mode::empty())?,
             root: self.root.clone(),
@@ -58,10 +58,14 @@ impl OpenRootDir {
         )
     }
 
+    /// Opens a path only to inspect it. On Linux, read permission is not required.
+    pub(crate) fn open_for_stat(&self, path: &str) -> io::Result<File> {
+        self.open_with_flags(path, system::OPEN_FOR_STAT | OFlags::CLOEXEC)
+    }
+
     /// Returns `true` if `path` is a regular file. Read permission is not required.
     pub(crate) fn has_file(&self, path: &str) -> io::Result<bool> {
-        let found = self.open_with_flags(path, system::OPEN_FOR_STAT | OFlags::CLOEXEC);
-        match found.and_then(|found| found.metadata()) {
+        match self.open_for_stat(path).and_then(|found| found.metadata()) {
             Err(error) if is_failure(&error) => Err(error),
             metadata => Ok(metadata.is_ok_and(|metadata| metadata.is_file())),
         }

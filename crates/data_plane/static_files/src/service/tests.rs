@@ -164,6 +164,26 @@ fn try_files_prefix_is_a_directory_with_or_without_its_slash() {
 }
 
 #[test]
+fn directories_need_no_read_permission() {
+    if system::OPEN_FOR_STAT == rustix::fs::OFlags::NONBLOCK {
+        // This system can only open what it may read.
+        return;
+    }
+    let site = Site::new("search-only", |_| {});
+    site.folder.write("docs/index.html", "docs");
+    let set_mode = |mode| {
+        for dir in ["", "docs"] {
+            let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
+            std::fs::set_permissions(site.folder.path().join(dir), mode).expect("a mode");
+        }
+    };
+    set_mode(0o111);
+    let (_, body) = site.ask("GET", "/docs/", &[]);
+    set_mode(0o755);
+    assert_eq!(body, "docs");
+}
+
+#[test]
 fn absolute_directory_redirect_uses_original_path_and_is_never_an_open_redirect() {
     let site = Site::new("absolute", |settings| settings.absolute_redirects = true);
     site.folder.write("news/index.html", "news");
