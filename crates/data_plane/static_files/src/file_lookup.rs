@@ -20,7 +20,7 @@ use crate::lookup_error::{is_absence, is_failure};
 use crate::media_types::MediaTypes;
 use crate::php_scripts::{is_script, may_be_source};
 use crate::precompressed::{AcceptedCodings, ContentCoding};
-use crate::request_path_mapping::RequestPath;
+use crate::request_path_mapping::{RequestPath, has_escaped_slash};
 use crate::root_dir::{OpenRootDir, RootDir};
 use crate::try_files::TryFilesEntry;
 
@@ -200,15 +200,31 @@ impl FileResolver {
         {
             return Ok(outcome);
         }
-        let Some(request_path) = RequestPath::new(escaped, self.hide_rules.allows_dotfiles())
-        else {
-            return Ok(self
-                .find_front_controller(root, escaped)?
-                .unwrap_or(LookupOutcome::Missing));
-        };
+        match RequestPath::new(escaped, self.hide_rules.allows_dotfiles()) {
+            Some(path) => self.try_candidates(root, self.try_files.iter(), &path, accepted),
+            None if self.has_scripts => {
+                Ok(self.find_front_controller(root, escaped)?.unwrap_or(LookupOutcome::Missing))
+            }
+            // No file has such a path, but a route of a single-page application may.
+            None if has_escaped_slash(escaped) => {
+                let pages = self.try_files.iter().filter(|it| it.suffix.is_none() && !it.is_dir);
+                self.try_candidates(root, pages, &RequestPath::default(), accepted)
+            }
+            None => Ok(LookupOutcome::Missing),
+        }
+    }
+
+    /// Returns the outcome of the first `tryFiles` candidate that matches.
+    fn try_candidates<'a>(
+        &self,
+        root: &OpenRootDir,
+        candidates: impl Iterator<Item = &'a TryFilesEntry>,
+        request_path: &RequestPath,
+        accepted: AcceptedCodings,
+    ) -> io::Result<LookupOutcome> {
         let mut is_forbidden = false;
-        for candidate in &self.try_files {
-            match self.try_candidate(root, candidate, &request_path, accepted) {
+        for candidate in candidates {
+            match self.try_candidate(root, candidate, request_path, accepted) {
                 Ok(Some(outcome)) => return Ok(outcome),
                 Ok(None) => {}
                 // A later candidate must not stand in for a file that may exist.

@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 /// A decoded request path without its leading slash. It cannot traverse to a parent directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RequestPath {
     text: String,
     /// The path ends with a slash, as a directory path should.
@@ -15,7 +15,7 @@ impl RequestPath {
     /// without its trailing slash.
     pub(crate) fn new(escaped: &str, allows_hidden: bool) -> Option<Self> {
         // Rules do not treat an escaped slash as a separator.
-        if escaped.contains("%2F") || escaped.contains("%2f") {
+        if has_escaped_slash(escaped) {
             return None;
         }
         let relative = if escaped.is_empty() { "" } else { escaped.strip_prefix('/')? };
@@ -34,6 +34,10 @@ impl RequestPath {
     pub(crate) fn as_str(&self) -> &str {
         &self.text
     }
+}
+
+pub(crate) fn has_escaped_slash(escaped: &str) -> bool {
+    escaped.contains("%2F") || escaped.contains("%2f")
 }
 
 pub(crate) fn is_hidden(name: &str) -> bool {

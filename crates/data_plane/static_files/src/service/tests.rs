@@ -147,6 +147,7 @@ fn try_files_candidates_are_checked_in_order() {
     site.folder.write("docs/.html", "hidden");
     site.check("/about", 200, "about");
     site.check("/users/7", 200, "app");
+    site.check("/docs%2Findex.html", 200, "app");
     site.check("/docs/", 200, "app");
     site.check("/", 200, "app");
     site.check("/.git/config", 404, "Not Found");
