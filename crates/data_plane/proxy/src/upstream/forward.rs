@@ -14,7 +14,7 @@ use crate::upstream::attempt::Attempt;
 use crate::upstream::connect::{connect, may_speak_http2};
 use crate::upstream::http2;
 use crate::upstream::non_multiplexed::{late_end, send, send_at_once};
-use crate::upstream::ntlm_pinning::{PinOwner, is_pinned_to};
+use crate::upstream::ntlm_pinning::{PinOwner, has_connection_credentials, is_pinned_to};
 
 /// If connecting takes longer, the server's listen backlog may be full.
 const SLOW_CONNECT_THRESHOLD: Duration = Duration::from_millis(100);
@@ -26,6 +26,8 @@ pub(crate) async fn forward(
     request: &mut Request,
 ) -> Result<Response, ProxyError> {
     let transport = &attempt.balancer.transport;
+    // A middleware may have added the credentials.
+    request.uses_connection_auth |= has_connection_credentials(&request.headers);
     if request.uses_connection_auth && !needs_http2(attempt, request)
         || is_pinned_to(attempt.downstream.connection, attempt.server)
     {

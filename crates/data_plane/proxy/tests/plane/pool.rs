@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use config::dynamic::ForwardingTimeouts;
+use config::dynamic::{ForwardingTimeouts, Headers, Middleware};
 
 use crate::support::{Answering, End, Peer, Rig, Server, Setup, get, ok, post};
 
@@ -46,6 +46,22 @@ fn workers_share_idle_upstream_connections_except_those_used_for_ntlm() {
         let connections: Vec<_> = server.log().iter().map(|(number, _)| *number).collect();
         assert_eq!(connections, expected);
     }
+}
+
+#[test]
+fn connection_that_a_middleware_authenticates_is_not_shared() {
+    let server = Answering::with_paths();
+    let credentials = [("Authorization".to_owned(), "Negotiate abcd".to_owned())];
+    let headers = Headers { custom_request_headers: credentials.into(), ..Headers::default() };
+    let middleware = Middleware { headers: Some(headers), ..Middleware::default() };
+    let rig = Setup { middlewares: vec![("m", middleware)], ..Setup::new(server.address) }.start();
+    let mut clients = [rig.client(), rig.client()];
+    for turn in 0..4 {
+        clients[turn % 2].send(get("/a"));
+        assert_eq!(clients[turn % 2].answer().text(), "/a");
+    }
+    let connections: Vec<_> = server.log().iter().map(|(number, _)| *number).collect();
+    assert_eq!(connections, [0, 1, 0, 1]);
 }
 
 #[test]
