@@ -27,8 +27,8 @@ pub(crate) struct PermissionClient {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum PermissionDecision {
-    /// One certificate is allowed for these domains.
-    Allowed(Vec<String>),
+    /// Allowed, with the domains of its certificate if the response lists them.
+    Allowed(Option<Vec<String>>),
     /// Denied, with the response status.
     Denied(u16),
     /// No usable response, with the reason.
@@ -124,11 +124,11 @@ fn parse_decision(name: &str, response: &BufferedHttpResponse) -> PermissionDeci
         _ => return PermissionDecision::Unavailable(format!("status {status}")),
     }
     if !is_json(&response.headers) {
-        return PermissionDecision::Allowed(vec![name.to_owned()]);
+        return PermissionDecision::Allowed(None);
     }
     // Any other JSON allows just this domain.
     let Ok(AllowedNames { names }) = response.json() else {
-        return PermissionDecision::Allowed(vec![name.to_owned()]);
+        return PermissionDecision::Allowed(None);
     };
     let mut known: Vec<String> = Vec::new();
     for listed in &names {
@@ -148,7 +148,7 @@ fn parse_decision(name: &str, response: &BufferedHttpResponse) -> PermissionDeci
             known.len()
         ));
     }
-    PermissionDecision::Allowed(known)
+    PermissionDecision::Allowed(Some(known))
 }
 
 fn is_json(headers: &HeaderMap) -> bool {
@@ -192,7 +192,7 @@ mod tests {
     async fn ask_endpoint_allows_domain_on_204_denies_on_302_or_404_and_fails_on_503() {
         let (asked, response) = ask("HTTP/1.1 204 No Content\r\n\r\n").await;
         assert_eq!(asked, "GET /allowed?key=1&domain=shop.example.com HTTP/1.1\r\n");
-        assert_eq!(response, PermissionDecision::Allowed(vec!["shop.example.com".to_owned()]));
+        assert_eq!(response, PermissionDecision::Allowed(None));
         let moved = "HTTP/1.1 302 Found\r\nLocation: /yes\r\nContent-Length: 0\r\n\r\n";
         assert_eq!(ask(moved).await.1, PermissionDecision::Denied(302));
         let refused = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
@@ -207,7 +207,7 @@ mod tests {
         let both = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 47\r\n\r\n\
                     {\"names\": [\"Shop.example.com\", \"shop.example\"]}";
         let names = ["shop.example.com", "shop.example"].map(str::to_owned);
-        assert_eq!(ask(both).await.1, PermissionDecision::Allowed(names.into()));
+        assert_eq!(ask(both).await.1, PermissionDecision::Allowed(Some(names.into())));
         let other = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 27\r\n\r\n\
                      {\"names\": [\"blog.example\"]}";
         assert!(matches!(ask(other).await.1, PermissionDecision::Unavailable(_)));

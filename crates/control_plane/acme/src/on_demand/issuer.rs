@@ -165,7 +165,7 @@ impl OnDemandIssuer {
         let names =
             match self.check_permission(name, || self.on_demand_cache.has_waiters(name)).await {
                 None => return,
-                Some(Ok(names)) => names,
+                Some(Ok(listed)) => listed.unwrap_or_else(|| vec![name.to_string()]),
                 Some(Err(why)) => {
                     return self.on_demand_cache.deny(name, NegativeCacheEntry::new(why));
                 }
@@ -241,15 +241,15 @@ impl OnDemandIssuer {
         Some(leading)
     }
 
-    /// Returns the domains that are allowed in one certificate with `name`, or `None` if the result
-    /// is no longer needed.
+    /// Checks whether `name` is allowed, and returns the domains of its certificate if the `ask`
+    /// endpoint lists them. Returns `None` if the result is no longer needed.
     async fn check_permission(
         &self,
         name: &str,
         is_needed: impl Fn() -> bool,
-    ) -> Option<Result<Vec<String>, DenialReason>> {
+    ) -> Option<Result<Option<Vec<String>>, DenialReason>> {
         let questions = match &self.permission_client {
-            _ if covers(&self.settings.names, name) => return Some(Ok(vec![name.to_owned()])),
+            _ if covers(&self.settings.names, name) => return Some(Ok(None)),
             None => return Some(Err(DenialReason::Unlisted)),
             Some(questions) => questions,
         };

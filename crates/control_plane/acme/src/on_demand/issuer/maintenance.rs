@@ -108,8 +108,11 @@ impl OnDemandIssuer {
             || names.iter().any(|name| self.orders.contains(name));
         let Some(main) = names.first().filter(|_| !is_left) else { return };
         let permission = match self.check_permission(main, || true).await {
-            Some(Ok(allowed)) => Some(Ok(self.select_renewed_names(names, allowed).await)),
-            other => other,
+            Some(Ok(Some(listed))) => Some(Ok(self.select_renewed_names(names, listed).await)),
+            // A response without a list allows the certificate as it is.
+            Some(Ok(None)) => Some(Ok(names.clone())),
+            Some(Err(reason)) => Some(Err(reason)),
+            None => None,
         };
         match permission {
             // The order was queued meanwhile, as for another file with the same certificate.
@@ -141,10 +144,6 @@ impl OnDemandIssuer {
     /// Returns the domains for the certificate that follows the one with `current`. An added domain
     /// that does not point here would fail the order for all of them.
     async fn select_renewed_names(&self, current: &[String], allowed: Vec<String>) -> Vec<String> {
-        // A response without a list allows the certificate as it is.
-        if allowed.len() == 1 {
-            return current.to_vec();
-        }
         let Some(preflight) = &self.preflight else { return allowed };
         let mut selected = Vec::new();
         for name in allowed {

@@ -107,3 +107,28 @@ async fn renewal_adds_no_hostname_that_does_not_point_here() {
     assert_eq!(orders[0].names, ["shop.example"]);
     assert_eq!((ask.request_count(), replaced.len()), (1, 1));
 }
+
+#[tokio::test]
+async fn renewal_drops_hostnames_only_if_the_ask_endpoint_sends_a_list() {
+    for (body, expected) in [
+        (r#"{"names": ["shop.example"]}"#, &["shop.example"][..]),
+        ("{}", &["shop.example", "gone.example"][..]),
+    ] {
+        let folder = TempDir::new("acme-dropped-names");
+        let reply = vec![MockReply {
+            headers: vec!["Content-Type: application/json".to_owned()],
+            body: Some(body.to_owned()),
+            ..MockReply::default()
+        }];
+        let spec = UpstreamSpec { reply, ..UpstreamSpec::default() };
+        let ask = MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an endpoint");
+        let mut issuer = issuer(&folder);
+        let url = format!("http://{}/ask", ask.address());
+        issuer.permission_client = Some(PermissionClient::new(&url).expect("a URL"));
+        let mut old = certificate("shop.example");
+        old.info.names.push("gone.example".to_owned());
+
+        issuer.renew(DomainHash::from_domain("shop.example"), old).await;
+        assert_eq!(issuer.orders.pending_orders().0[0].names, expected, "{body}");
+    }
+}
