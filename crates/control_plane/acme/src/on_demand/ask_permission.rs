@@ -120,7 +120,8 @@ fn parse_decision(name: &str, response: &BufferedHttpResponse) -> PermissionDeci
     let status = response.status.as_u16();
     match status {
         200..=299 => {}
-        300..=499 => return PermissionDecision::Denied(status),
+        // A timeout or a rate limit says nothing about the domain.
+        300..=499 if !matches!(status, 408 | 429) => return PermissionDecision::Denied(status),
         _ => return PermissionDecision::Unavailable(format!("status {status}")),
     }
     if !is_json(&response.headers) {
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ask_endpoint_allows_domain_on_204_denies_on_302_or_404_and_fails_on_503() {
+    async fn ask_endpoint_allows_domain_on_204_denies_on_302_or_404_and_fails_on_429_or_503() {
         let (asked, response) = ask("HTTP/1.1 204 No Content\r\n\r\n").await;
         assert_eq!(asked, "GET /allowed?key=1&domain=shop.example.com HTTP/1.1\r\n");
         assert_eq!(response, PermissionDecision::Allowed(None));
@@ -199,6 +200,8 @@ mod tests {
         assert_eq!(ask(refused).await.1, PermissionDecision::Denied(404));
         let failed = "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n";
         assert_eq!(ask(failed).await.1, PermissionDecision::Unavailable("status 503".to_owned()));
+        let busy = "HTTP/1.1 429 Too Many Requests\r\nContent-Length: 0\r\n\r\n";
+        assert_eq!(ask(busy).await.1, PermissionDecision::Unavailable("status 429".to_owned()));
         assert!(matches!(ask("").await.1, PermissionDecision::Unavailable(_)));
     }
 
