@@ -129,7 +129,7 @@ fn covers_any(issued: &IssuedCertificate, names: &BTreeSet<String>) -> bool {
     })
 }
 
-fn has_system_root(issued: &IssuedCertificate) -> bool {
+pub(crate) fn has_system_root(issued: &IssuedCertificate) -> bool {
     let certificate = Certificate::load(&issued.chain, &issued.key);
     certificate.is_ok_and(|it| it.validate_chain().trust == ChainTrust::System)
 }

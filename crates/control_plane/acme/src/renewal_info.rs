@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use util::Backoff;
+use util::{Backoff, unix_seconds};
 
+use crate::abandoned_certificates::has_system_root;
 use crate::acme_client::{ARI_POLL_INTERVAL, AcmeError, RenewalSuggestion};
 use crate::certificate_resolver::{CertificateResolver, TaskOutcome};
 use crate::environment;
@@ -120,6 +121,9 @@ pub(crate) async fn poll_ari(resolver: Rc<CertificateResolver>, ids: Vec<String>
 }
 
 /// Polls ARI for on-demand certificates. There may be 100,000, so only the renewal time is stored.
+///
+/// A certificate from another CA becomes due if it has no root on this system, like one from a
+/// staging CA. A trusted one keeps its time: ordering all at once would exhaust the rate limits.
 pub(crate) async fn poll_on_demand_ari(
     resolver: Rc<CertificateResolver>,
     all: Vec<(DomainHash, IssuedCertificate)>,
@@ -130,10 +134,15 @@ pub(crate) async fn poll_on_demand_ari(
     let authority = resolver.get_or_create_client().await;
     let mut is_any_earlier = false;
     for (done, (spot, issued)) in all.iter().enumerate() {
-        let id = issued.info.renewal_id.as_ref();
-        let Some(id) = id.filter(|_| issued.is_from_ca(&resolver.settings.ca_server)) else {
+        if !issued.is_from_ca(&resolver.settings.ca_server) {
+            let is_other_ca =
+                authority.as_ref().is_ok_and(|it| !issued.is_from_ca(it.new_account_url()));
+            if is_other_ca && !has_system_root(issued) {
+                is_any_earlier |= disk.index.reschedule(spot, unix_seconds(environment::now()));
+            }
             continue;
-        };
+        }
+        let Some(id) = &issued.info.renewal_id else { continue };
         let response = match &authority {
             Ok(authority) => authority.fetch_renewal_info(id).await,
             Err(error) => Err(error.clone()),

@@ -1,8 +1,8 @@
 //! On-demand TLS: certificates issued at the first handshake.
 
 use std::collections::HashSet;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use serde_json::json;
 use testkit::ports::ReservedPort;
@@ -215,6 +215,27 @@ fn a_hostname_behind_a_cdn_is_ordered_if_http_reaches_the_proxy() {
     // It has the same address, but another origin.
     assert_eq!(visit(&authority, "away.example", ONE), Visit::Refused);
     assert_eq!(orders(&authority), 2, "{}", authority.pebble.read_log());
+}
+
+#[test]
+fn untrusted_certificate_of_a_previous_ca_is_replaced() {
+    let Some(authority) = Authority::start("on-demand-staging", 7_776_000, 0) else { return };
+    let application = Application::start();
+    let mut proxy = start(&authority, &application, &json!({}), &json!({}));
+    authority.wait_for_certificate("listed.example", &mut proxy);
+    assert_eq!(visit(&authority, "shop.example", ONE), Visit::Page, "{}", proxy.read_log());
+    proxy.stop().expect("an end");
+    let list = |path| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+    let ca_host = format!("127.0.0.1:{}", authority.port.number());
+    for file in list(authority.directory.join("ferrovia/customers")).flat_map(list) {
+        let text = fs::read_to_string(&file).unwrap_or_default();
+        if text.contains("shop.example") {
+            fs::write(&file, text.replace(&ca_host, "staging.example")).expect("a file");
+        }
+    }
+
+    let _proxy = start(&authority, &application, &json!({}), &json!({}));
+    eventually_within("a new order", LIMIT, || orders(&authority) == 3);
 }
 
 #[test]
