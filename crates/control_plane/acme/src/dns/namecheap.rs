@@ -76,8 +76,10 @@ impl Namecheap {
     ) -> Result<(), AcmeError> {
         let _turn = self.lock.lock().await;
         let found = self.call_api(entry, "getHosts", "").await?;
-        let mut hosts: Vec<Host> = element_attributes(&found, "host")
+        // The API sends `host`, but its documentation says `Host`.
+        let mut hosts: Vec<Host> = ["host", "Host"]
             .into_iter()
+            .flat_map(|name| element_attributes(&found, name))
             .map(|tag| {
                 ["Name", "Type", "Address", "MXPref", "TTL"]
                     .map(|name| attribute(tag, name).unwrap_or_default())
