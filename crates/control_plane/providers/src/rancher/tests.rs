@@ -72,6 +72,19 @@ fn traefik_v1_guards_apply_or_close_the_router() {
     check(json!({"traefik.admin.frontend.whiteList.sourceRange": "10.0.0.0/8"}), None);
     check(json!({"traefik.admin.frontend.auth.basic": user}), None);
     check(json!({"traefik.port": null, "traefik.frontend.auth.basic": user}), None);
+    check(json!({"traefik.frontend.rule": "Host:a.org"}), Some(&[]));
+    check(json!({"traefik.frontend.rule": "Host:a.org;PathPrefix:/public"}), None);
+    check(json!({"traefik.admin.frontend.entryPoints": "office"}), None);
+}
+
+#[test]
+fn traefik_v1_entry_points_limit_the_router() {
+    let labels = json!({"traefik.port": "8080", "traefik.frontend.entryPoints": "office,vpn"});
+    let settings = Settings::default();
+    let stacks = web_test(&json!("healthy"), &labels);
+    let delivery = StackTranslator::new(&settings).expect("settings").translate(&stacks);
+    let http = &delivery.sources[0].content.as_ref().expect("labels").configuration.http;
+    assert_eq!(http.routers.values().next().expect("a router").entry_points, ["office", "vpn"]);
 }
 
 #[test]

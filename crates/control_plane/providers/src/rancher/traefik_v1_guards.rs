@@ -1,4 +1,4 @@
-//! Translates the Traefik 1 labels for authentication and IP allowlists.
+//! Translates the Traefik 1 labels for authentication, IP allowlists and entry points.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 pub(super) struct Guards<'a> {
     /// The options of each kind of middleware, by their paths in current labels.
     middlewares: BTreeMap<&'static str, BTreeMap<&'static str, &'a str>>,
+    /// The entry points that the service is limited to, separated by commas.
+    pub(super) entry_points: Option<&'a str>,
     /// A label that restricts access, and has no translation.
     pub(super) untranslated: Option<&'a str>,
 }
@@ -27,6 +29,7 @@ impl<'a> Guards<'a> {
                     }
                 }
                 None if key == "auth.headerfield" => header_field = Some(value),
+                None if key == "entrypoints" => guards.entry_points = Some(value),
                 None => guards.untranslated = Some(label),
             }
         }
@@ -80,7 +83,15 @@ fn restricts_access(label: &str, value: &str) -> bool {
         && option.is_some_and(|(_, option)| {
             option.starts_with("auth.")
                 || option.starts_with("whitelist") && option != FORWARDED_FOR
+                || option == "entrypoints"
+                || option == "rule" && !matches_only_hosts(value)
         })
+}
+
+/// Returns `true` if a Traefik 1 rule admits every request for its hostnames.
+fn matches_only_hosts(rule: &str) -> bool {
+    let mut matchers = rule.split(';').map(str::trim).filter(|matcher| !matcher.is_empty());
+    matchers.all(|matcher| matcher.starts_with("Host"))
 }
 
 /// This only widens an allowlist.

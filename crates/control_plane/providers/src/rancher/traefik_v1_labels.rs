@@ -97,7 +97,11 @@ fn translate(
     copy("protocol", format!("{balancer}.server.scheme"));
     copy("frontend.passHostHeader", format!("{balancer}.passhostheader"));
     copy("sticky", format!("{balancer}.sticky.cookie"));
-    let mut middlewares = Guards::read(labels).write(name, &mut new);
+    let guards = Guards::read(labels);
+    if let Some(entry_points) = guards.entry_points {
+        new.insert(format!("{router}.entrypoints"), entry_points.to_owned());
+    }
+    let mut middlewares = guards.write(name, &mut new);
     if let Some(expression) = label("backend.circuitbreaker.expression") {
         let breaker = format!("{name}-breaker");
         let key = format!("traefik.http.middlewares.{breaker}.circuitbreaker.expression");
