@@ -8,11 +8,12 @@ use std::time::Duration;
 use config::static_config::Hooks;
 use control::Readiness;
 use tokio::process::Command;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 /// Tells the hooks whether this node is in service: ready, and not drained. Some hooks count calls,
 /// so `onReady` and `preDrain` strictly alternate.
 pub struct HookState {
+    hooks: watch::Sender<Option<Hooks>>,
     readiness: Readiness,
     is_drained: Arc<AtomicBool>,
     /// The state that the hooks know. Locked while a hook runs.
@@ -24,18 +25,28 @@ impl HookState {
     /// `was_ready` is the readiness of the previous process, which has run its hooks.
     pub fn new(readiness: Readiness, is_drained: Arc<AtomicBool>, was_ready: bool) -> Self {
         let is_in_service = Mutex::new(was_ready && !is_drained.load(Ordering::Relaxed));
-        Self { readiness, is_drained, is_in_service, is_stopped: AtomicBool::new(false) }
+        let hooks = watch::Sender::new(None);
+        Self { hooks, readiness, is_drained, is_in_service, is_stopped: AtomicBool::new(false) }
+    }
+
+    /// Sets the commands for later changes, as after a reload.
+    pub fn set_hooks(&self, hooks: Option<Hooks>) {
+        self.hooks.send_replace(hooks);
     }
 
     /// Runs the hook that is due now, and follows later changes in the background.
     pub async fn start(self: Arc<Self>, hooks: Option<Hooks>) {
-        self.run_due_hook(hooks.as_ref()).await;
+        self.set_hooks(hooks);
+        self.run_due_hook().await;
         tokio::spawn(async move {
             self.readiness.wait().await;
-            self.run_due_hook(hooks.as_ref()).await;
-            while hooks.is_some() && !self.is_stopped.load(Ordering::Relaxed) {
+            self.run_due_hook().await;
+            let mut hooks = self.hooks.subscribe();
+            while !self.is_stopped.load(Ordering::Relaxed) {
+                // Without hooks, there is no need to poll.
+                let _ = hooks.wait_for(Option::is_some).await;
                 tokio::time::sleep(POLL_INTERVAL).await;
-                self.run_due_hook(hooks.as_ref()).await;
+                self.run_due_hook().await;
             }
         });
     }
@@ -53,16 +64,17 @@ impl HookState {
         }
     }
 
-    async fn run_due_hook(&self, hooks: Option<&Hooks>) {
+    async fn run_due_hook(&self) {
         let mut known = self.is_in_service.lock().await;
         let current = self.readiness.is_ready() && !self.is_drained.load(Ordering::Relaxed);
         if *known == current || self.is_stopped.load(Ordering::Relaxed) {
             return;
         }
         *known = current;
+        let hooks = self.hooks.borrow().clone();
         match current {
-            true => run(hooks, "onReady", |hooks| &hooks.on_ready).await,
-            false => run(hooks, "preDrain", |hooks| &hooks.pre_drain).await,
+            true => run(hooks.as_ref(), "onReady", |hooks| &hooks.on_ready).await,
+            false => run(hooks.as_ref(), "preDrain", |hooks| &hooks.pre_drain).await,
         }
     }
 }

@@ -34,6 +34,7 @@ impl ProxyServer {
             &self.data_plane,
         ));
         wait_until_applied(&configuration, self.process.control_state.subscribe()).await;
+        self.hooks.set_hooks(configuration.hooks.clone());
         self.configuration = configuration;
     }
 }

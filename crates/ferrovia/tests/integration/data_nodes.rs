@@ -301,3 +301,27 @@ fn on_ready_and_pre_drain_hooks_run_once_per_start_drain_undrain_or_sigterm() {
     assert!(process.wait(LIMIT).expect("an end").success());
     assert_eq!(text(), drained);
 }
+
+#[test]
+fn a_reload_changes_the_hooks() {
+    let directory = TempDir::new("hooks-reload");
+    let folder = &directory.0;
+    fs::create_dir(folder.join("state")).expect("a folder");
+    let configure = |word: &str| {
+        let hook = json!(["sh", "-c", format!("echo {word} >> done")]);
+        let settings = json!({
+            "entryPoints": {"web": {"address": "127.0.0.1:0"}},
+            "dataDir": "state",
+            "hooks": {"onReady": hook, "preDrain": hook},
+        });
+        write(folder, "static.yml", &settings);
+    };
+    let done = || fs::read_to_string(folder.join("done")).unwrap_or_default();
+    configure("old");
+    let mut process = ferrovia().spawn_in(folder);
+    process.wait_until("the old hook", LIMIT, || done() == "old\n");
+    configure("new");
+    assert!(command_output(folder, &["reload"]).contains("reloaded"));
+    assert!(command_output(folder, &["node", "drain"]).ends_with(" is drained\n"));
+    process.wait_until("the new hook", LIMIT, || done() == "old\nnew\n");
+}
