@@ -71,11 +71,16 @@ impl<'a> TreeSource<'a> {
     }
 
     /// Traefik: an empty list keeps the default.
-    fn keeps_default(&self, field: &str, node: &ConfigTreeNode) -> bool {
+    fn keeps_default(&self, structure: &str, field: &str, node: &ConfigTreeNode) -> bool {
         match (field, &node.value) {
             _ if !node.is_empty_value() => false,
             // An empty list disables directory index files.
             ("index", _) => false,
+            // Traefik lacks these lists, in which `[]` means none.
+            ("status", ConfigTreeValue::Sequence(_)) if structure == "PassiveServerHealthCheck" => {
+                false
+            }
+            ("allow", ConfigTreeValue::Sequence(_)) if structure == "BrowserCheck" => false,
             // `""` clears a list, as labels and flags need, but `encodings` cannot be empty.
             (_, ConfigTreeValue::Sequence(_)) | ("encodings", _) => true,
             _ => {
@@ -151,7 +156,7 @@ impl<'a> TreeSource<'a> {
                 && self.leniency != Leniency::Strict
                 && node.is_empty_list();
             let reads_empty = is_switch && (leniency != Leniency::Strict || is_guard_list);
-            if !reads_empty && self.keeps_default(name, node) {
+            if !reads_empty && self.keeps_default(structure, name, node) {
                 continue;
             }
             if matches!(node.value, ConfigTreeValue::Null) {

@@ -35,6 +35,18 @@ fn an_empty_value_of_any_type_keeps_the_default() {
 }
 
 #[test]
+fn empty_list_clears_passive_statuses_and_exempt_crawlers() {
+    let decoded = decode_at("http.services.a.loadBalancer.passiveHealthCheck.status", "[]");
+    let balancer = decoded.configuration.http.services["a"].load_balancer.as_ref();
+    let passive = balancer.and_then(|it| it.passive_health_check.as_ref());
+    assert_eq!(passive.expect("a passive check").status, Some(Vec::new()));
+
+    let decoded = decode_at("http.middlewares.a.browserCheck.allow", "[]");
+    let browser_check = decoded.configuration.http.middlewares["a"].browser_check.as_ref();
+    assert_eq!(browser_check.expect("a browser check").allow, [""; 0]);
+}
+
+#[test]
 fn empty_value_for_tls_compress_or_sticky_cookie_decodes_like_true() {
     check("http.routers.a.tls", EMPTY, "true");
     check("tcp.routers.a.tls", EMPTY, "true");
