@@ -39,8 +39,8 @@ pub(crate) struct CachedService {
     settings: Arc<ServiceSettings>,
     dependency_ids: DependencyIds,
     pub(super) service: Arc<Service>,
-    /// Whether it has health checks or hostnames to resolve. Reloads skip the servers of all other
-    /// services.
+    /// Whether it has health checks, hostnames to resolve, or servers that a removed check could
+    /// outlive. Reloads skip the servers of all other services.
     needs_monitoring: bool,
     /// Whether its transport is its only dependency.
     is_leaf: bool,
@@ -61,6 +61,7 @@ impl CachedService {
         let needs_monitoring = service.load_balancer().is_some_and(|balancer| {
             !balancer.pool.health_checks().is_empty()
                 || balancer.servers.iter().any(|server| server.endpoint.hostname().is_some())
+                || balancer.servers.iter().any(|server| server.endpoint.closes_when_down())
         });
         let is_leaf = settings.load_balancer.is_some()
             && settings.middlewares.is_empty()

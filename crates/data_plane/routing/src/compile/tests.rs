@@ -2,7 +2,7 @@ use config::decode_dynamic::decode_dynamic;
 use config::parse::{FileFormat, parse};
 
 use super::*;
-use crate::testing::compile_config;
+use crate::testing::{compile_config, parse_config};
 
 /// Compiles objects with qualified names, for one entry point.
 fn runtime(text: &str) -> Arc<RuntimeStatus> {
@@ -139,4 +139,16 @@ fn every_middleware_type_with_empty_settings_compiles_without_internal_error() {
             "{kind}"
         );
     }
+}
+
+/// The check of a server that is not listed goes on for its connections, and never marks it up.
+#[test]
+fn unchecked_server_that_closes_connections_when_down_is_listed() {
+    let configuration = parse_config(
+        "http:
+  routers: {r@x: {rule: Path(`/`), entryPoints: [web], service: s}}
+  services:
+    s@x: {loadBalancer: {closeConnectionsWhenDown: true, servers: [{url: 'http://10.0.0.1'}]}}",
+    );
+    assert_eq!(compile_config(&configuration, None).endpoints.len(), 1);
 }
