@@ -27,8 +27,8 @@ use crate::{FailureStage, LastFailure, RecentOutcomes, ServerLastFailures};
 pub struct Endpoint {
     /// The hostname, or an IP address without brackets.
     pub host: Arc<str>,
-    /// For a TCP server from an SRV record, the domain in the SRV name.
-    pub(crate) srv_domain: Option<Arc<str>>,
+    /// For a TCP server that is one address of a name: the hostname, or the domain in the SRV name.
+    pub(crate) discovered_as: Option<Arc<str>>,
     /// The zone of a link-local address.
     zone: Option<Ipv6Zone>,
     pub port: u16,
@@ -123,7 +123,7 @@ impl Endpoint {
     pub fn new(host: &str, port: u16, is_tls: bool, health: HealthState) -> Self {
         let endpoint = Self {
             host: host.into(),
-            srv_domain: None,
+            discovered_as: None,
             zone: None,
             port,
             is_tls,
@@ -177,7 +177,7 @@ impl Endpoint {
 
     /// Returns the name that a TCP server's certificate must have, unless its transport sets one.
     pub fn tls_name(&self) -> &Arc<str> {
-        self.srv_domain.as_ref().unwrap_or(&self.host)
+        self.discovered_as.as_ref().unwrap_or(&self.host)
     }
 
     /// Returns the host as an IP address, if it is one.

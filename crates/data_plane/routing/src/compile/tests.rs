@@ -152,3 +152,19 @@ fn unchecked_server_that_closes_connections_when_down_is_listed() {
     );
     assert_eq!(compile_config(&configuration, None).endpoints.len(), 1);
 }
+
+#[test]
+fn each_address_of_a_tcp_server_keeps_the_hostname_for_tls() {
+    let mut configuration = parse_config(
+        "tcp:
+  routers: {r@x: {rule: 'HostSNI(`*`)', entryPoints: [web], service: s}}
+  services: {s@x: {loadBalancer: {servers: [{address: 'db.test:1', tls: true}]}}}",
+    );
+    let service = configuration.tcp.services.get_mut("s@x").expect("a service");
+    let addresses = [1, 2].map(|last| std::net::IpAddr::from([10, 0, 0, last]).into());
+    service.load_balancer.as_mut().expect("a load balancer").servers[0].addresses =
+        Some(addresses.into());
+    let compiled = compile_config(&configuration, None);
+    let names = Vec::from_iter(compiled.endpoints.iter().map(|it| &**it.tls_name()));
+    assert_eq!(names, ["db.test"; 2]);
+}

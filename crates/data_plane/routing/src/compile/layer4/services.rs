@@ -307,7 +307,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
             expand_srv(&settings.servers).map_err(|error| self.record_error(name, error))?;
         for ExpandedServer { index, settings: server, priority } in expanded {
             let Some((host, port)) = parse_address(&server) else { continue };
-            let srv_domain = settings.servers[index].srv_name().map(|_| host);
+            let discovered_as = server.addresses.is_some().then_some(host);
             let by_address = |it: &DiscoveredServer| {
                 (SocketAddr::new(it.ip, port).to_string(), it.ip.to_string())
             };
@@ -319,7 +319,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
                 let existing = previous_servers.iter().find(|existing| {
                     *existing.address == *address
                         && existing.endpoint.is_tls == server.tls
-                        && existing.endpoint.srv_domain.as_deref() == srv_domain
+                        && existing.endpoint.discovered_as.as_deref() == discovered_as
                         && existing.endpoint.uses_client_port == server.use_client_port
                         && !servers.iter().any(|taken| Arc::ptr_eq(taken, existing))
                 });
@@ -335,7 +335,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
                         let mut endpoint =
                             Endpoint::new(host, port, server.tls, health).with_zone(zone);
                         endpoint.uses_client_port = server.use_client_port;
-                        endpoint.srv_domain = srv_domain.map(Arc::from);
+                        endpoint.discovered_as = discovered_as.map(Arc::from);
                         Arc::new(Layer4Server {
                             address: address.as_str().into(),
                             endpoint: endpoint.into(),
