@@ -249,8 +249,10 @@ fn bind_tls_options(
         for entry_point in &info.entry_points {
             let (hosts, listeners) = bindings.entry(entry_point).or_default();
             listeners.extend(router_tls.listener.as_ref().map(|it| it.hostname.as_str()));
-            if let Some(rule) = info.rule.as_ref().filter(|_| info.status != ObjectStatus::Disabled)
-            {
+            let Some(rule) = &info.rule else { continue };
+            if info.router.is_unreadable {
+                hosts.add_closed(rule.positive_hosts());
+            } else if info.status != ObjectStatus::Disabled {
                 let listener_names =
                     router_tls.listener.as_ref().map(|it| it.server_names.as_slice());
                 hosts.add(

@@ -168,3 +168,22 @@ fn each_address_of_a_tcp_server_keeps_the_hostname_for_tls() {
     let names = Vec::from_iter(compiled.endpoints.iter().map(|it| &**it.tls_name()));
     assert_eq!(names, ["db.test"; 2]);
 }
+
+/// TCP routers only get the server names without options.
+#[test]
+fn unreadable_router_keeps_its_hosts_without_changing_their_options() {
+    let mut configuration = parse_config(
+        "http:
+  routers:
+    r@x: {rule: 'Host(`a.org`) || Host(`a.b.org`)', entryPoints: [web], service: s, tls: {}}
+    b@x: {rule: 'Host(`*.b.org`)', entryPoints: [web], service: s, tls: {options: strict}}
+  services: {s@x: {loadBalancer: {servers: [{url: 'http://h'}]}}}
+tls: {options: {default: {}, strict@x: {minVersion: VersionTLS13}}}",
+    );
+    let router = configuration.http.routers.get_mut("r@x").expect("a router");
+    Arc::make_mut(router).is_unreadable = true;
+    let compiled = compile_config(&configuration, None);
+    let tls = &compiled.snapshot.entry_points["web"].tls;
+    let options = ["a.org", "a.b.org", "c.org"].map(|host| tls.options_name_for(host));
+    assert_eq!(options, [Some("default"), Some("strict@x"), None]);
+}

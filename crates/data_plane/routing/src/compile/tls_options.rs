@@ -48,7 +48,10 @@ pub(crate) struct CompiledTls {
 
 /// The TLS routers of one entry point.
 #[derive(Default)]
-pub(crate) struct TlsHostBindings<'a>(Vec<TlsHostBinding<'a>>);
+pub(crate) struct TlsHostBindings<'a> {
+    bindings: Vec<TlsHostBinding<'a>>,
+    closed_hosts: Vec<&'a str>,
+}
 
 /// A TLS router, and the hosts it binds to its options.
 struct TlsHostBinding<'a> {
@@ -179,7 +182,13 @@ impl<'a> TlsHostBindings<'a> {
         (hosts, listener_names): (&'a [String], Option<&'a [String]>),
         options: Cow<'a, str>,
     ) {
-        self.0.push(TlsHostBinding { router, rule, hosts, listener_names, options });
+        self.bindings.push(TlsHostBinding { router, rule, hosts, listener_names, options });
+    }
+
+    /// Adds the hosts of an unreadable router. They stay with the HTTP routers, so that no TCP
+    /// router takes their connections, but keep the options that they would have without it.
+    pub(crate) fn add_closed(&mut self, hosts: &'a [String]) {
+        self.closed_hosts.extend(hosts.iter().map(String::as_str));
     }
 
     /// Assigns options to hosts. Returns the handshake settings, and an error for each router whose
@@ -193,13 +202,14 @@ impl<'a> TlsHostBindings<'a> {
         let has_listener_options = |binding: &TlsHostBinding<'_>| {
             binding.listener_names.is_some() && binding.options != DEFAULT_OPTIONS
         };
-        if self.0.iter().any(has_listener_options) {
-            for binding in &mut self.0 {
+        if self.bindings.iter().any(has_listener_options) {
+            for binding in &mut self.bindings {
                 binding.hosts = binding.listener_names.unwrap_or(binding.hosts);
             }
         }
-        let mut options_by_host: HashMap<&str, (&str, bool)> = HashMap::with_capacity(self.0.len());
-        for binding in &self.0 {
+        let mut options_by_host: HashMap<&str, (&str, bool)> =
+            HashMap::with_capacity(self.bindings.len());
+        for binding in &self.bindings {
             for host in binding.hosts {
                 let entry = options_by_host.entry(host).or_insert((&binding.options, false));
                 entry.1 |= entry.0 != binding.options;
@@ -207,7 +217,7 @@ impl<'a> TlsHostBindings<'a> {
         }
         let has_conflicts = options_by_host.values().any(|(_, is_conflicting)| *is_conflicting);
         let mut conflicts = HashMap::new();
-        for binding in &self.0 {
+        for binding in &self.bindings {
             let conflict = if has_conflicts
                 && binding.hosts.iter().any(|host| options_by_host[host.as_str()].1)
             {
@@ -234,7 +244,7 @@ impl<'a> TlsHostBindings<'a> {
                     && tls.options_error(&binding.options).is_none()
                     && !default_admits_more(input, &binding.options)
             };
-            let others = self.0.iter().filter(|binding| !falls_back(binding));
+            let others = self.bindings.iter().filter(|binding| !falls_back(binding));
             let kept: HashSet<&str> = others.flat_map(|it| it.hosts).map(String::as_str).collect();
             for (host, (_, uses_default)) in &mut options_by_host {
                 *uses_default |= !kept.contains(host);
@@ -245,6 +255,23 @@ impl<'a> TlsHostBindings<'a> {
             (*host, Some(options))
         });
         let rejected = tls.option_errors.contains_key(DEFAULT_OPTIONS).then_some(("*", None));
-        (Arc::new(ServerSettings::new(&tls.configs, binding.chain(rejected))), conflicts)
+        (Arc::new(build_settings(tls, binding.chain(rejected), self.closed_hosts)), conflicts)
     }
+}
+
+/// Binds hosts to options, and the remaining `closed_hosts` to the options for all other names.
+fn build_settings<'a>(
+    tls: &CompiledTls,
+    bound: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
+    mut closed_hosts: Vec<&'a str>,
+) -> ServerSettings {
+    let settings = ServerSettings::new(&tls.configs, bound.clone());
+    closed_hosts.retain(|host| !settings.has_options_for(host));
+    if closed_hosts.is_empty() {
+        return settings;
+    }
+    let catch_all = bound.clone().find(|(host, _)| *host == "*");
+    let options = catch_all.map_or(Some(DEFAULT_OPTIONS), |(_, options)| options);
+    let closed = closed_hosts.into_iter().map(|host| (host, options));
+    ServerSettings::new(&tls.configs, bound.chain(closed))
 }
