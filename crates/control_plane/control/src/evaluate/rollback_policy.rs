@@ -126,7 +126,10 @@ impl RollbackPolicy<'_> {
             None => !merged.contains(id),
         };
         if is_deleted {
-            return !self.is_guard(id, good) || self.grace.covers(id);
+            return match self.is_guard(id, good) {
+                true => self.grace.covers(id),
+                false => !self.is_default_with_written_client_auth(id),
+            };
         }
         // A broken filter, such as a WAF, costs no more than any other broken middleware.
         let is_required = |check: &AccessCheck| {
@@ -184,6 +187,18 @@ impl RollbackPolicy<'_> {
             }
             _ => true,
         }
+    }
+
+    /// Returns `true` for the default TLS options, if a provider's version requires a client
+    /// certificate. They count as deleted while several providers define them.
+    fn is_default_with_written_client_auth(&self, id: &ObjectId) -> bool {
+        let requires_certificate = |update: &&MergedProviderConfig| {
+            let options = update.configuration.tls.options.get(DEFAULT_TLS_NAME);
+            options.is_some_and(|it| it.client_auth.is_required())
+        };
+        id.kind == Kind::TlsOptions
+            && id.name == DEFAULT_TLS_NAME
+            && self.updates.iter().any(requires_certificate)
     }
 
     /// Returns `true` if an object may keep the earlier content of a file that is unusable now.

@@ -345,6 +345,22 @@ fn fallback_takes_over_only_behind_the_same_client_certificate() {
 }
 
 #[test]
+fn second_default_options_close_the_site_only_if_they_require_a_client_certificate() {
+    let mtls = "clientAuth: {clientAuthType: RequireAnyClientCert}";
+    for (options, expected) in [("minVersion: VersionTLS13", Served), (mtls, Closed)] {
+        let nodes = Nodes::start(&[("{options: o}", "{}"), ("{o: {", "{default: {")]);
+        let text = format!("tls: {{options: {{default: {{{options}}}}}}}");
+        let content = Ok(decode_config(&text, "b.yml"));
+        let sources = vec![ConfigFragment { name: "b.yml".into(), content }];
+        let delivery = UnmergedProviderConfig { sources, ..Default::default() };
+        let second = SourceSet::default().merge("http".into(), delivery);
+        let updates = [nodes.update.as_ref().expect("a run"), &second];
+        let history = EvaluationHistory { previous: nodes.control.as_ref(), restored: None };
+        assert_eq!(outcome(&run(&updates, history, &FailClosedPolicy::default())), expected);
+    }
+}
+
+#[test]
 fn tcp_service_without_a_valid_address_keeps_its_servers_and_its_finding() {
     let mut nodes = Nodes::start(&[(
         "\ntls:",
