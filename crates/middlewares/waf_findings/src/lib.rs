@@ -29,3 +29,4 @@ pub use self::path::mask_path;
 pub use self::recorder::{FindingsRecorder, WafStatus};
 pub use self::remedy::Remedy;
 pub use self::table::{FindingsTable, RETENTION_MILLIS, unix_millis};
+pub use self::variable::mask_variable;

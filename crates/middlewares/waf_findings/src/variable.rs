@@ -30,13 +30,7 @@ impl<'a> MatchedVariable<'a> {
     /// templates and Compose files. A name that must not be shown becomes an ellipsis.
     pub(crate) fn exclusion_target(&self) -> String {
         let Self { collection, name: Some(name) } = self else { return self.collection.to_owned() };
-        // A body that is not a form arrives as one long name, with all its values.
-        let is_identifier = name.iter().all(|it| secrets::is_word_byte(it) || b".[]".contains(it));
-        let is_document = name.contains(&b'"') || name.contains(&b'<') && name.contains(&b'/');
-        if name.len() > NAME_BYTES_MAX
-            || !is_identifier && secrets::may_hold_secret(name)
-            || is_document && name.len() > 16
-        {
+        if must_be_masked(name) {
             return format!("{collection}:{MASK}");
         }
         let wildcards = wildcards(name);
@@ -52,6 +46,24 @@ impl<'a> MatchedVariable<'a> {
         self.collection == "REQUEST_HEADERS"
             && self.name.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(header.as_bytes()))
     }
+}
+
+/// Masks the name in a variable such as `ARGS:q` if it may hold a request's content.
+pub fn mask_variable(notation: String) -> String {
+    let variable = MatchedVariable::parse(&notation);
+    if variable.name.as_deref().is_some_and(must_be_masked) {
+        return format!("{}:{MASK}", variable.collection);
+    }
+    notation
+}
+
+/// A body that is not a form arrives as one long name, with all its values.
+fn must_be_masked(name: &[u8]) -> bool {
+    let is_identifier = name.iter().all(|it| secrets::is_word_byte(it) || b".[]".contains(it));
+    let is_document = name.contains(&b'"') || name.contains(&b'<') && name.contains(&b'/');
+    name.len() > NAME_BYTES_MAX
+        || !is_identifier && secrets::may_hold_secret(name)
+        || is_document && name.len() > 16
 }
 
 fn is_plain_name(name: &str) -> bool {

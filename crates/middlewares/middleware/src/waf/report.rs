@@ -9,7 +9,9 @@ use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, StatusCode};
 use telemetry::{RequestId, WafRecord};
 use waf::{CompiledRules, Intervention, LIMIT_EXCEEDED_ID, Transaction, TransactionReport};
-use waf_findings::{DeniedRequest, Finding, FindingsRecorder, RuleHit, WafStatus, unix_millis};
+use waf_findings::{
+    DeniedRequest, Finding, FindingsRecorder, RuleHit, WafStatus, mask_variable, unix_millis,
+};
 
 use super::exclusions::AllowedFindings;
 use super::rule_set::RuleSet;
@@ -112,7 +114,8 @@ impl Reporter {
             self.recorder.record_denial(request.findings(id.as_str(), rules, &report));
             record.request_id = Some(id);
         }
-        record.findings = report.findings.into_iter().map(|it| (it.id, it.variable)).collect();
+        record.findings =
+            report.findings.into_iter().map(|it| (it.id, mask_variable(it.variable))).collect();
         record
     }
 

@@ -58,6 +58,14 @@ fn block_mode_denies_and_detect_mode_only_records() {
 }
 
 #[test]
+fn access_log_masks_document_sent_as_form() {
+    let folder = Folder::new("document", &RULE.replace("ARGS", "ARGS_NAMES"));
+    let settings = folder.settings("block");
+    check(&settings, r#"{"password":"hunter2","q":"attack"}"#, (Some(403), &["ARGS_NAMES:…"]));
+    check(&settings, "attack=1", (Some(403), &["ARGS_NAMES:attack"]));
+}
+
+#[test]
 fn response_body_is_inspected_if_any_content_type_value_is_listed() {
     let rules = "SecResponseBodyAccess On\nSecResponseBodyMimeType text/html\n\
                  SecRule RESPONSE_BODY \"@contains secret\" \"id:7,phase:4,deny\"";
