@@ -66,6 +66,17 @@ fn access_log_masks_document_sent_as_form() {
 }
 
 #[test]
+fn phrase_list_with_only_comments_matches_nothing() {
+    let files = [
+        ("crs-setup.conf.example", "SecDefaultAction \"phase:2,log,pass\""),
+        ("rules/a.conf", "SecRule ARGS \"@pmFromFile a.data\" \"id:7,phase:2,deny\""),
+        ("rules/a.data", "# None yet\n"),
+    ];
+    let folder = Folder(TempDir::with_files("no-phrases", &files));
+    check(&folder.settings("block"), "q=attack", (None, &[]));
+}
+
+#[test]
 fn response_body_is_inspected_if_any_content_type_value_is_listed() {
     let rules = "SecResponseBodyAccess On\nSecResponseBodyMimeType text/html\n\
                  SecRule RESPONSE_BODY \"@contains secret\" \"id:7,phase:4,deny\"";

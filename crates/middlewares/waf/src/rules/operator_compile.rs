@@ -38,10 +38,10 @@ impl Compiler<'_> {
             "verifycc" => compile_verifier(argument, NumberKind::PaymentCard)?,
             "verifyssn" => compile_verifier(argument, NumberKind::SocialSecurity)?,
             "pm" => compile_phrases(argument.split_whitespace().map(decode_phrase), link)?,
-            "pmfromfile" | "pmf" => compile_phrases(
-                self.load_lists(argument, draft)?.into_iter().map(String::into_bytes),
-                link,
-            )?,
+            "pmfromfile" | "pmf" => match self.load_lists(argument, draft)? {
+                entries if entries.is_empty() => (Operator::Never, nothing()),
+                entries => compile_phrases(entries.into_iter().map(String::into_bytes), link)?,
+            },
             "eq" => (Operator::Compare(Comparison::Equal, text(self)?), nothing()),
             "ge" => (Operator::Compare(Comparison::AtLeast, text(self)?), nothing()),
             "gt" => (Operator::Compare(Comparison::Above, text(self)?), nothing()),
