@@ -190,10 +190,15 @@ fn resolve_address(entry_point: &EntryPoint) -> Result<SocketAddr, String> {
         return Ok(SocketAddr::new(wildcard_address(), listen.port));
     }
     // IPv6 zones use the same notation as in Go: fe80::1%eth0.
-    let mut addresses = (listen.host.as_str(), listen.port)
+    let addresses = (listen.host.as_str(), listen.port)
         .to_socket_addrs()
         .map_err(|error| format!("failed to resolve host {:?}: {error}", listen.host))?;
-    addresses.next().ok_or_else(|| format!("host {:?} has no address", listen.host))
+    preferred_address(addresses).ok_or_else(|| format!("host {:?} has no address", listen.host))
+}
+
+/// Traefik: a hostname stands for its first IPv4 address, if it has one.
+fn preferred_address(addresses: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
+    addresses.min_by_key(SocketAddr::is_ipv6)
 }
 
 /// Returns the wildcard address: `[::]` if it is dual-stack, otherwise `0.0.0.0`.
@@ -290,6 +295,14 @@ mod tests {
         let made = build_settings("web", &entry_point(text), &Global::default());
         let made = made.map(|made| made.address.to_string());
         assert_eq!(made.as_deref().map_err(String::as_str), expected, "address {text}");
+    }
+
+    #[test]
+    fn hostname_listens_on_its_first_ipv4_address() {
+        let all: [SocketAddr; 3] =
+            ["[::1]:80", "127.0.0.2:80", "127.0.0.1:80"].map(|it| it.parse().expect("an address"));
+        assert_eq!(preferred_address(all.into_iter()), Some(all[1]));
+        assert_eq!(preferred_address(all.into_iter().take(1)), Some(all[0]));
     }
 
     #[test]
