@@ -9,7 +9,7 @@ mod node;
 mod run_script;
 mod write_timeout_socket;
 
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ struct Nodes {
     /// The slot map, learned from MOVED replies. A single address may also be a cluster, which the
     /// first such reply reveals.
     slot_map: OnceLock<Box<[AtomicU16]>>,
+    /// The configured node that is asked first for a slot whose node is not known.
+    first_seed: AtomicUsize,
 }
 
 /// Runs a script on a key.
@@ -72,6 +74,7 @@ impl Nodes {
             worker_count,
             nodes: ArcSwap::from_pointee(nodes),
             slot_map: if is_cluster { OnceLock::from(empty_slot_map()) } else { OnceLock::new() },
+            first_seed: AtomicUsize::new(0),
         }
     }
 
@@ -84,15 +87,17 @@ impl Nodes {
         let mut slot = self.slot_map.get().and_then(|slots| slots.get(slot_index));
         let mut ask_target: Option<Arc<Node>> = None;
         let mut last_error = None;
+        let first_seed = self.first_seed.load(Ordering::Relaxed);
         for attempt in 0..ATTEMPTS_MAX {
             let (node, is_asking) = match ask_target.take() {
                 Some(node) => (node, true),
-                None => (self.node_for_slot(slot, attempt)?, false),
+                None => (self.node_for_slot(slot, first_seed + attempt)?, false),
             };
             let reply = match node.execute(worker, command, is_asking).await {
                 Ok(reply) => reply,
                 // Another node knows the slot's new owner.
                 Err(error) if slot.is_some() => {
+                    self.skip_seed(&node);
                     invalidate_slot(slot);
                     last_error = Some(error);
                     continue;
@@ -130,6 +135,7 @@ impl Nodes {
                     tokio::time::sleep(BACKOFF.delay_for_attempt(attempt as u32)).await;
                 }
                 ScriptReply::TimedOut => {
+                    self.skip_seed(&node);
                     invalidate_slot(slot);
                     return Err(RedisScriptError::TimedOut { address });
                 }
@@ -145,13 +151,22 @@ impl Nodes {
     fn node_for_slot(
         &self,
         slot: Option<&AtomicU16>,
-        attempt: usize,
+        seed_index: usize,
     ) -> Result<Arc<Node>, RedisScriptError> {
         let nodes = self.nodes.load();
         let owner = slot.map(|slot| slot.load(Ordering::Relaxed)).map(usize::from);
-        let seed = || nodes.get(attempt % self.settings.endpoints.len().max(1));
+        let seed = || nodes.get(seed_index % self.settings.endpoints.len().max(1));
         let node = owner.and_then(|owner| nodes.get(owner)).or_else(seed);
         node.cloned().ok_or(RedisScriptError::Internal)
+    }
+
+    /// Makes later commands start at the next seed node, if they would start at `failed`.
+    fn skip_seed(&self, failed: &Arc<Node>) {
+        let first = self.first_seed.load(Ordering::Relaxed);
+        if self.nodes.load().get(first).is_some_and(|seed| Arc::ptr_eq(seed, failed)) {
+            self.first_seed
+                .store((first + 1) % self.settings.endpoints.len().max(1), Ordering::Relaxed);
+        }
     }
 
     /// Finds or adds the node that a redirect points to.

@@ -52,6 +52,17 @@ fn cluster_redirects_resolve_to_known_or_new_nodes() {
 }
 
 #[test]
+fn failed_seed_is_not_asked_first_again() {
+    let nodes = nodes(&[("one", 1), ("other", 1)]);
+    let seeds = nodes.nodes.load_full();
+    let first_after_failure = |failed: usize| {
+        nodes.skip_seed(&seeds[failed]);
+        nodes.first_seed.load(Ordering::Relaxed)
+    };
+    assert_eq!([1, 0, 0, 1].map(first_after_failure), [0, 1, 1, 0]);
+}
+
+#[test]
 fn number_of_tracked_redis_cluster_nodes_is_capped() {
     let many = nodes(&[("one", 1), ("other", 1)]);
     let by = Arc::clone(&many.nodes.load()[0]);
