@@ -96,7 +96,9 @@ impl GuestExchange {
     pub(super) fn restore_request(&mut self, exchange: &mut Exchange) -> Option<Bytes> {
         let request = &mut exchange.request;
         request.method = std::mem::take(&mut self.method);
-        request.target = self.target.clone();
+        if request.target.as_str() != self.target.as_str() {
+            request.replace_target(self.target.clone());
+        }
         request.headers = std::mem::take(&mut self.request_headers);
         if *request.authority.raw() != self.host {
             request.authority = Authority::new(self.host.clone());
@@ -168,6 +170,20 @@ impl GuestBody {
 mod tests {
     use super::*;
     use crate::fixture::{self, StubService};
+
+    #[test]
+    fn only_a_changed_uri_discards_the_routing_target() {
+        let target = |path: &'static str| RequestTarget::from_validated(path.into(), 2);
+        let mut exchange = fixture::exchange("192.0.2.7", "/", &[], StubService(200, ""));
+        exchange.request.extensions.get_or_insert_default().routing_target = Some(target("/a"));
+        GuestExchange::take_request(&mut exchange).restore_request(&mut exchange);
+        assert!(exchange.request.routing_target().is_some());
+        let mut message = GuestExchange::take_request(&mut exchange);
+        message.target = target("/b");
+        message.restore_request(&mut exchange);
+        assert!(exchange.request.routing_target().is_none());
+        assert_eq!(exchange.request.target.as_str(), "/b");
+    }
 
     #[test]
     fn early_response_headers_keep_all_values_and_cookies() {
