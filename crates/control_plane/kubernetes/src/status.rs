@@ -75,10 +75,14 @@ impl DesiredStatus {
             Self::Fields(fields) => fields.clone(),
             Self::Entries { list_field, controller, entries, foreign_gateways } => {
                 let known = current.get(list_field).and_then(Value::as_array).into_iter().flatten();
-                let stay = known.filter(|entry| {
+                let stay = known.clone().filter(|entry| {
                     entry["controllerName"] != *controller || foreign_gateways.owns_entry(entry)
                 });
-                let all = stay.chain(entries).cloned().collect();
+                let mut all: Vec<Value> = stay.chain(entries).cloned().collect();
+                // Controllers that each move their entries to the end would never stop writing.
+                all.sort_by_cached_key(|entry| {
+                    known.clone().position(|it| is_same_item(entry, it)).unwrap_or(usize::MAX)
+                });
                 Map::from_iter([((*list_field).to_owned(), Value::Array(all))])
             }
         };
@@ -89,6 +93,10 @@ impl DesiredStatus {
         };
         (!fields.iter().all(has)).then_some(fields)
     }
+}
+
+fn is_same_item(one: &Value, other: &Value) -> bool {
+    IDENTITY_FIELDS.iter().all(|name| one.get(name) == other.get(name))
 }
 
 /// Completes the wanted fields with what must be kept of the current ones.
@@ -107,9 +115,7 @@ fn set_transition_times(value: &mut Value, current: &Value, time: &str) {
     match value {
         Value::Array(items) => {
             for item in items {
-                let same = |other: &&Value| {
-                    IDENTITY_FIELDS.iter().all(|name| item.get(name) == other.get(name))
-                };
+                let same = |other: &&Value| is_same_item(item, other);
                 let counterpart = current.as_array().and_then(|current| current.iter().find(same));
                 set_transition_times(item, counterpart.unwrap_or(&Value::Null), time);
             }
@@ -415,6 +421,20 @@ mod tests {
             json!({"listeners": [{"name": "http", "conditions": [theirs, ours]}]}),
             None,
         );
+    }
+
+    #[test]
+    fn position_among_foreign_entries_triggers_no_status_write() {
+        let ours = json!({"controllerName": "ours", "parentRef": {"name": "a"}});
+        let theirs = json!({"controllerName": "theirs", "parentRef": {"name": "b"}});
+        let wanted = DesiredStatus::Entries {
+            list_field: "parents",
+            controller: "ours",
+            entries: vec![ours.clone()],
+            foreign_gateways: ForeignGateways::default(),
+        };
+        check(&wanted, json!({"parents": [ours, theirs]}), None);
+        check(&wanted, json!({"parents": [theirs]}), Some(json!({"parents": [theirs, ours]})));
     }
 
     #[test]
