@@ -30,6 +30,7 @@ pub(super) async fn take_over(
     let handover = old.request_state().await;
     request.enforce_unless_forced(restore_rest_provider(&old, &handover, process).await)?;
     let state = Arc::clone(&process.control_state.borrow());
+    request.enforce_unless_forced(handover::check_addresses(&handover, &state))?;
     let routers = old.check_routers(&handover, &state);
     let is_complete = has_all_providers && routers.is_ok();
     request.enforce_unless_forced(routers)?;

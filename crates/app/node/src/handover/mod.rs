@@ -4,6 +4,7 @@
 //! those that the new process lacks are skipped. Times are milliseconds relative to the export,
 //! because the processes share no clock origin. This module does not know how the bytes travel.
 
+mod addresses;
 mod health;
 mod middlewares;
 mod pools;
@@ -18,6 +19,7 @@ use control::handover::{Handover, INVENTORY_SECTION};
 use control::{ControlPlaneState, ServedInventory};
 use telemetry::traffic::TrafficArchive;
 
+pub use self::addresses::check_addresses;
 use crate::waf_findings_store::recorders;
 
 /// Exports the state of the active configuration, most important first. Slow for large tables.
@@ -27,6 +29,7 @@ pub fn export(state: &ControlPlaneState, cluster: &Cluster, traffic: &TrafficArc
     let mut handover = Handover::default();
     handover.insert_section(READY_SECTION, &state.readiness.is_ready());
     handover.insert_section(INVENTORY_SECTION, &ServedInventory::new(state));
+    handover.insert_section(ADDRESSES_SECTION, &addresses::export(state));
     handover.insert_section(RECORDS_SECTION, &cluster.handover_records());
     handover.insert_section(HEALTH_SECTION, &health::export(&pools, now));
     handover.insert_section(STICK_TABLES_SECTION, &stick_tables::export(&pools, now));
@@ -89,6 +92,7 @@ fn limit_entries<T, R: Ord>(mut tables: Vec<&mut Vec<T>>, rank: impl Fn(&T) -> R
 pub const READY_SECTION: &str = "ready";
 /// The text that was last submitted to the REST provider.
 pub const REST_SECTION: &str = "rest";
+const ADDRESSES_SECTION: &str = "addresses";
 /// Server overrides and bans that are not on disk.
 const RECORDS_SECTION: &str = "records";
 const HEALTH_SECTION: &str = "health";
