@@ -7,7 +7,6 @@ use std::sync::mpsc::Sender;
 
 use foldhash::{HashMap, HashMapExt};
 
-use crate::metrics::grpc_code;
 use crate::traffic::TrafficStats;
 use crate::traffic::step_counters::{Outcome, StepCounters};
 use crate::{
@@ -118,7 +117,7 @@ impl RequestObserver for TrafficObserver {
         if is_left_out {
             return;
         }
-        let grpc_status = || grpc_code(response.grpc_status.as_ref());
+        let grpc_status = response.grpc_status.as_ref();
         let outcome = |status| Outcome::classify(status, request.protocol, grpc_status);
         let names = Names {
             entry_point: Some(client.entry_point),
@@ -147,7 +146,7 @@ impl RequestObserver for TrafficObserver {
         let names =
             Names { service_and_server: Some((&call.service, &call.server)), ..Names::default() };
         if let Some(route) = self.find_or_insert_route(names) {
-            let grpc_status = || grpc_code(call.grpc_status.as_ref());
+            let grpc_status = call.grpc_status.as_ref();
             let outcome = Outcome::classify(call.origin.status, call.protocol, grpc_status);
             route.upstream_call_counters.record(outcome, call.origin.duration);
             route.upstream_call_counters.response_bytes += call.origin.body_bytes;

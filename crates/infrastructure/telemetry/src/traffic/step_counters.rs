@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 
-use crate::metrics::ProtocolLabel;
+use crate::metrics::{ProtocolLabel, grpc_code};
 
 /// Error counts, byte totals and latency histogram of exchanges.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,17 +50,19 @@ impl Default for StepCounters {
 }
 
 impl Outcome {
-    /// Classifies a response by its HTTP status, or by `grpc_code` for gRPC.
+    /// Classifies a response by its HTTP status, or by `grpc_status` for gRPC.
     pub(super) fn classify(
         status: StatusCode,
         protocol: ProtocolLabel,
-        grpc_code: impl Fn() -> u16,
+        grpc_status: Option<&HeaderValue>,
     ) -> Self {
         match status.as_u16() {
             500.. => Self::ServerError,
             400.. => Self::ClientError,
             _ if !protocol.is_grpc() => Self::Good,
-            _ => match grpc_code() {
+            // gRPC-Web sends its status in the body, unless the call fails at once.
+            _ if protocol == ProtocolLabel::GrpcWeb && grpc_status.is_none() => Self::Good,
+            _ => match grpc_code(grpc_status) {
                 0 => Self::Good,
                 // UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE, DATA_LOSS: the
                 // statuses that OpenTelemetry treats as server errors.
@@ -130,7 +132,17 @@ mod tests {
     fn check_outcome(status: u16, grpc_code: Option<u16>, expected: Outcome) {
         let status = StatusCode::from_u16(status).expect("a status");
         let protocol = grpc_code.map_or(ProtocolLabel::Http, |_| ProtocolLabel::Grpc);
-        assert_eq!(Outcome::classify(status, protocol, || grpc_code.unwrap_or(13)), expected);
+        let grpc_status = HeaderValue::from(grpc_code.unwrap_or(13));
+        assert_eq!(Outcome::classify(status, protocol, Some(&grpc_status)), expected);
+    }
+
+    #[test]
+    fn missing_grpc_status_is_an_error_except_for_grpc_web() {
+        let classify = |protocol, status| Outcome::classify(StatusCode::OK, protocol, status);
+        assert_eq!(classify(ProtocolLabel::Grpc, None), Outcome::ServerError);
+        assert_eq!(classify(ProtocolLabel::GrpcWeb, None), Outcome::Good);
+        let unavailable = HeaderValue::from_static("14");
+        assert_eq!(classify(ProtocolLabel::GrpcWeb, Some(&unavailable)), Outcome::ServerError);
     }
 
     #[test]
