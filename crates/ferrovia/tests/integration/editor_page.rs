@@ -12,6 +12,7 @@ mod site_options;
 mod site_routing;
 mod site_staging;
 mod sites;
+mod stale_pages;
 mod waf_allow;
 
 use std::fs;
@@ -275,7 +276,7 @@ fn save_does_not_overwrite_a_concurrent_change() {
     let by_hand = SHOP.replace("Ask Tom", "Ask Kim");
     desk.site.replace_file("r.yml", &by_hand);
     desk.press("Save");
-    desk.browser.wait_for_text("r.yml changed since the preview.");
+    desk.browser.wait_for_text("r.yml was changed elsewhere.");
     assert_eq!(desk.file("r.yml"), by_hand);
     desk.press("Save");
     desk.browser.wait_for_text("No unsaved changes.");

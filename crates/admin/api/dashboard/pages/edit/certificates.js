@@ -6,7 +6,7 @@ import { ask } from "./calls.js";
 import { uploadForm } from "./certificate-upload.js";
 import { field, input } from "./fields.js";
 import { member } from "./form.js";
-import { panel } from "./panel.js";
+import { checkUnchanged, panel } from "./panel.js";
 
 /** More files than people write by hand. */
 const FILES_MAX = 100;
@@ -51,7 +51,8 @@ function form(context, all) {
   const certificate = input("certificate", { placeholder: "/etc/ssl/example.org.crt" });
   const key = input("key", { placeholder: "/etc/ssl/example.org.key" });
   const target = person.file ?? "editor.yml";
-  const outcome = panel({ signal, person, done: () => show(context) });
+  const verify = async () => checkUnchanged("The list of certificates", all, await written());
+  const outcome = panel({ signal, person, verify, done: () => show(context) });
   const gone = new Set();
   const update = () => {
     const [certFile, keyFile] = [certificate.value.trim(), key.value.trim()];

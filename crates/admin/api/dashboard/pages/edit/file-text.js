@@ -5,9 +5,9 @@ import { list } from "../../api.js";
 import { h, put, write } from "../../dom.js";
 import { several } from "../../format.js";
 import { mark, page } from "../../parts.js";
-import { ask } from "./calls.js";
+import { ask, call } from "./calls.js";
 import { codeEditor } from "./code-editor.js";
-import { panel } from "./panel.js";
+import { EDIT_CALLS, panel } from "./panel.js";
 
 /**
  * @typedef {{ file: string, hash: string, text: string, reason?: string }} ConfigFile
@@ -54,9 +54,18 @@ export async function show({ place, file, query, signal, person, reasons }) {
     onCursor: (line, column) => write(cursor, `Line ${line}, column ${column}`),
     signal,
   });
+  // The text replaces the whole file, so `If-Match` has the version that the user knows of. A
+  // preview's hash may be that of a later one.
+  let knownHash = saved.hash;
+  const apply = (/** @type {object} */ body) =>
+    call(["apply"], body, undefined, [knownHash]).catch((problem) => {
+      if (problem.answer?.reason === "changed") knownHash = problem.answer.files[0].hash;
+      throw problem;
+    });
   const outcome = panel({
     signal,
     person,
+    calls: { ...EDIT_CALLS, apply },
     more: null,
     toLine: (/** @type {number} */ line, column = 1) => {
       const click = () => editor.goTo(line, column);
@@ -65,6 +74,7 @@ export async function show({ place, file, query, signal, person, reasons }) {
     done: (/** @type {{ files: ConfigFile[] }} */ { files }) => {
       const written = files.find((one) => one.file === file);
       editor.replace(Object.assign(saved, written).text);
+      knownHash = saved.hash;
       onInput();
       write(cursor, "Saved.");
     },

@@ -10,7 +10,7 @@ import { elsewhere } from "./elsewhere.js";
 import { liftedLimits } from "./emptied-options.js";
 import { field, input, proposals } from "./fields.js";
 import { form, member } from "./form.js";
-import { panel, sentence } from "./panel.js";
+import { checkUnchanged, panel, sentence } from "./panel.js";
 
 const KNOWN_MAX = 500;
 
@@ -117,6 +117,7 @@ function changeable(known) {
     signal,
     person,
     findLifted: liftedLimits,
+    verify: async () => checkUnchanged(`${WORDS[kind]} ${name}`, value, (await read(path)).value),
     done: () => show({ main, path, signal, person }),
     more: h("button", { type: "button", class: "button", click: remove }, "Delete…"),
   });

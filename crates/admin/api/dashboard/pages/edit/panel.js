@@ -13,7 +13,7 @@ import { beginSave } from "./pending-save.js";
 
 const PAUSE_MS = 250;
 const BUTTON_BAR_HEIGHT = 80;
-const EDIT_CALLS = {
+export const EDIT_CALLS = {
   preview: (body, signal) => call(["preview"], body, signal),
   apply: (body, hashes) => call(["apply"], body, undefined, hashes),
 };
@@ -188,7 +188,7 @@ export function panel({
       if (problem.answer?.reason !== "changed") return refuse(problem);
       await look();
       const names = problem.answer.files.map(({ file }) => file).join(", ");
-      put(summary, `${names} changed since the preview. Review the diff and save again.`);
+      put(summary, `${names} was changed elsewhere. Review the diff and save again.`);
     }
   }
 
@@ -239,6 +239,15 @@ export function panel({
         document.querySelector("#main").focus({ preventScroll: true });
     },
   };
+}
+
+/**
+ * Throws if what a form was made from has changed. A form writes whole lists and list positions, and
+ * `If-Match` covers only the time since the preview.
+ */
+export function checkUnchanged(subject, before, now) {
+  if (JSON.stringify(before) !== JSON.stringify(now))
+    throw new Error(`${subject} was changed elsewhere since you opened it. Reload the page.`);
 }
 
 /** Puts a question beside a panel, whose button answers it. */

@@ -8,7 +8,7 @@ import { me } from "./calls.js";
 import "./editor.js";
 import { member } from "./form.js";
 import { read } from "./object.js";
-import { panel } from "./panel.js";
+import { checkUnchanged, panel } from "./panel.js";
 
 /** @typedef {import("../waf.js").Remedy} Remedy */
 
@@ -31,7 +31,9 @@ export async function allowPanel(id, signal, done) {
   const waf = member(value, "waf");
   if (!file || waf === undefined) return { hint: "The editor cannot change this middleware." };
 
-  const outcome = panel({ signal, person, done, more: null, toLine: null });
+  const verify = async () =>
+    checkUnchanged(`Middleware ${id}`, value, (await read(["http", "middlewares", id])).value);
+  const outcome = panel({ signal, person, done, verify, more: null, toLine: null });
   /** @param {Event} event */
   const submit = (event) => {
     event.preventDefault();
