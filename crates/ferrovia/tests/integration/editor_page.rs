@@ -267,6 +267,37 @@ fn owner_adds_a_user_who_can_create_sites_only_for_allowed_hosts() {
 }
 
 #[test]
+fn form_edits_a_list_that_is_written_as_a_string() {
+    let file = "\
+http:
+  routers: {r: {rule: 'Host(`shop.test`)', service: noop@internal}}
+  middlewares:
+    m:
+      ipAllowList:
+        sourceRange: 10.0.0.1, 10.0.0.2
+    login:
+      basicAuth:
+        users: ann:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=,kim:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=
+";
+    let Some(mut desk) = Desk::start(json!({}), file) else { return };
+    desk.begin();
+    desk.open("editor/http/middlewares/m%40file");
+    desk.browser.wait_for("document.querySelectorAll('.texts input').length === 3");
+    desk.browser.evaluate("document.querySelector('.texts input:last-child').focus()");
+    desk.browser.type_text("10.0.0.3");
+    desk.press("Save");
+    eventually("the new entry", || desk.file("r.yml").contains("- 10.0.0.3"));
+    assert!(desk.file("r.yml").contains("- 10.0.0.2"));
+
+    // One mask hides both users, so they cannot become entries of a list.
+    desk.browser.wait_for_text("No unsaved changes.");
+    desk.open("editor/http/middlewares/login%40file");
+    desk.browser.wait_for("document.querySelector('.field[title=\"basicAuth.users\"]')?.tagName");
+    desk.browser.wait_for("!document.querySelector('.texts')");
+    assert_eq!(desk.browser.take_page_errors(), Vec::<String>::new());
+}
+
+#[test]
 fn save_does_not_overwrite_a_concurrent_change() {
     let Some(mut desk) = Desk::start(json!({}), SHOP) else { return };
     desk.begin();

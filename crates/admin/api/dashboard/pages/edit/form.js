@@ -178,10 +178,14 @@ function fieldOf({ path, label, old, option, lists, changed }) {
   const placeholder = (text) => option?.default ?? (text ? `e.g. ${text}` : null);
   const make = (parts) => ({ path, old, ...parts });
 
-  if (type.startsWith("list") || Array.isArray(old)) {
+  // One mask may hide several entries of a string, which the API restores only as a whole.
+  const isMasked = typeof old === "string" && old.includes("***");
+  if ((type.startsWith("list") && !isMasked) || Array.isArray(old)) {
     const first = example?.replace(/^\[|\]$|"/g, "").split(", ")[0];
-    const several = texts(label, (old ?? []).map(String), list, changed, placeholder(first));
+    const entries = typeof old === "string" ? commaSeparated(old) : old;
+    const several = texts(label, (entries ?? []).map(String), list, changed, placeholder(first));
     return make({
+      old: entries,
       node: h("fieldset", { class: "field" }, h("legend", {}, label), several.node, small(hint)),
       now: several.now,
       focus: several.focus,
@@ -251,6 +255,13 @@ function fieldOf({ path, label, old, option, lists, changed }) {
     focus: () => control.focus(),
   });
 }
+
+/** In a file, a string stands for a comma-separated list. */
+const commaSeparated = (text) =>
+  text
+    .split(",")
+    .map((one) => one.trim())
+    .filter(Boolean);
 
 const small = (text) => (text ? h("small", {}, text) : null);
 
