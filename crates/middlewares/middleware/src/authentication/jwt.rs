@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use auth::claims::{ClaimCondition, Claims};
 use auth::{
-    ControlPlaneSpawner, IssuerNames, KeySet, TokenVerifier, VerifyError, find_parameter, unix_now,
+    ControlPlaneSpawner, IssuerNames, KeySet, KeySetError, TokenVerifier, VerifyError,
+    find_parameter, unix_now,
 };
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -250,11 +251,23 @@ fn parse_keys(settings: &config::dynamic::Jwt, jwks: Option<&[u8]>) -> Result<Ke
         _ if secret.is_empty() => {}
         true => {
             let secret = STANDARD.decode(secret).ok().filter(|secret| !secret.is_empty());
-            keys.append(KeySet::from_secret(&secret.ok_or("signingSecret is not base64")?));
+            keys.append(parse_secret(&secret.ok_or("signingSecret is not base64")?)?);
         }
-        false => keys.append(KeySet::from_secret(secret)),
+        false => keys.append(parse_secret(secret)?),
     }
     Ok(keys)
+}
+
+/// Parses `signingSecret`. The JWT plugins have one option for all kinds of keys, so a `file:` or
+/// `env:` reference can yield a public key or a URL. As an HMAC secret, it would let anyone sign.
+fn parse_secret(secret: &[u8]) -> Result<KeySet, String> {
+    if secret.starts_with(b"http://") || secret.starts_with(b"https://") {
+        return Err("signingSecret is a URL: set jwksUrl instead".to_owned());
+    }
+    match KeySet::from_pem(&String::from_utf8_lossy(secret)) {
+        Err(KeySetError::NoPem) => Ok(KeySet::from_secret(secret)),
+        public_keys => public_keys.map_err(|error| format!("signingSecret: {error}")),
+    }
 }
 
 impl AsyncMiddleware for Jwt {
@@ -337,6 +350,26 @@ mod tests {
         let jwt =
             Jwt::new(&"api".into(), &settings, &mut FakeBuildContext::default()).expect("keys");
         jwt.preview(&mut fixture::exchange("GET", url)).description
+    }
+
+    #[test]
+    fn public_keys_and_urls_are_never_hmac_secrets() {
+        let verify_hmac = |secret: &str, is_base64: bool| {
+            let settings =
+                json!({"signingSecret": secret, "signingSecretBase64Encoded": is_base64});
+            let keys = parse_keys(&serde_json::from_value(settings).expect("settings"), None);
+            match keys {
+                Ok(keys) => keys.verify(None, "HS256", b"", b"").expect_err("unsigned").to_string(),
+                Err(error) => error,
+            }
+        };
+        let pem = "-----BEGIN PUBLIC KEY-----\n\
+            MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n\
+            -----END PUBLIC KEY-----";
+        assert_eq!(verify_hmac("secret", false), "signature verification failed");
+        assert_eq!(verify_hmac(pem, false), "no key matches the algorithm (alg)");
+        assert_eq!(verify_hmac(&STANDARD.encode(pem), true), "no key matches the algorithm (alg)");
+        assert!(verify_hmac("https://idp.test/keys", false).contains("is a URL"));
     }
 
     #[test]
