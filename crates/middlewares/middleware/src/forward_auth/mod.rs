@@ -209,8 +209,7 @@ impl ForwardAuth {
             }
             return Err(refusal);
         }
-        self.copy_headers(&mut exchange.request.headers, &auth_response.headers);
-        exchange.request.is_user_specific = true;
+        self.admit(&mut exchange.request, &auth_response.headers);
         let user = self
             .username_header
             .as_ref()
@@ -219,6 +218,12 @@ impl ForwardAuth {
             exchange.request.set_user(user, AuthType::External);
         }
         Ok(auth_response.headers)
+    }
+
+    /// Replaces the identity headers of an authorized request with those of the auth response.
+    pub(crate) fn admit(&self, request: &mut Request, auth_response: &HeaderList) {
+        self.copy_headers(&mut request.headers, auth_response);
+        request.is_user_specific = true;
     }
 
     /// Builds an auth request without a body for the given target on the auth server.

@@ -111,6 +111,33 @@ impl Auth {
         Ok(())
     }
 
+    /// Runs `auth-snippet`. Fails with the response of a `return`, which stands in for that of the
+    /// auth server: a 2xx status admits the client.
+    fn run_snippet(
+        &self,
+        location: &NginxIngressPath,
+        values: &VariableValues,
+        exchange: &mut Exchange,
+        question: &mut Request,
+    ) -> Result<(), Response> {
+        let Some(snippet) = &self.snippet else { return Ok(()) };
+        let scope = VariableScope { exchange, location, values };
+        let (sent, normalized) = (snippet.start_on_raw_target(scope), snippet.start(scope));
+        // The raw target can only deny: the auth server must see the target that the upstream gets.
+        let may_admit =
+            match sent.map(|run| apply_snippet(run, exchange, &mut question.clone_head())) {
+                Some(Err(refusal)) if !refusal.status.is_success() => return Err(refusal),
+                Some(Ok(())) => false,
+                Some(Err(_)) | None => true,
+            };
+        match apply_snippet(normalized, exchange, question) {
+            Err(returned) if returned.status.is_success() && !may_admit => {
+                Err(Response::with_status_text(StatusCode::FORBIDDEN))
+            }
+            result => result,
+        }
+    }
+
     /// Sends the auth request. Returns the headers of its response, or the denial for the client.
     pub(super) async fn authorize(
         &self,
@@ -157,16 +184,15 @@ impl Auth {
                 question.headers.insert(name, value);
             }
         }
-        if let Some(snippet) = &self.snippet {
-            let scope = VariableScope { exchange, location, values };
-            let (sent, normalized) = (snippet.start_on_raw_target(scope), snippet.start(scope));
-            if let Some(run) = sent {
-                // It can only deny: the auth server must see the target that the upstream gets.
-                apply_snippet(run, exchange, &mut question.clone_head())?;
+        let decision = match self.run_snippet(location, values, exchange, &mut question) {
+            Ok(()) => self.forward_auth.authorize(exchange, question).await,
+            Err(returned) if returned.status.is_success() => {
+                self.forward_auth.admit(&mut exchange.request, &HeaderList::default());
+                Ok(HeaderList::default())
             }
-            apply_snippet(normalized, exchange, &mut question)?;
-        }
-        match (self.forward_auth.authorize(exchange, question).await, &self.signin_url) {
+            Err(refusal) => Err(refusal),
+        };
+        match (decision, &self.signin_url) {
             (Ok(headers), _) => Ok(headers),
             (Err(refusal), Some(signin)) if refusal.status == StatusCode::UNAUTHORIZED => {
                 Err(redirect_response(

@@ -359,6 +359,32 @@ fn every_declared_ingress_variable_resolves_to_a_value() {
 }
 
 #[test]
+fn return_in_auth_snippet_stands_in_for_the_auth_server() {
+    let check = |raw: &'static str, path: &str, expected: &str| {
+        let snippet = "if ($request_uri ~ ^/public) { return 200; }
+            if ($request_uri ~ ^/login) { return 401; }";
+        let auth = NginxExternalAuth { snippet: snippet.to_owned(), ..auth().1 };
+        let mut exchange = fixture::exchange("GET", &format!("http://h{path}"));
+        FakeUpstreams::install(&mut exchange, [Ok(fixture::response(403, &[], ""))]);
+        exchange.request.headers = fixture::headers(&[("X-User", "forged")]);
+        if raw != path {
+            let (raw, normalized) = (raw.into(), exchange.request.target.clone());
+            let client = Rc::new(exchange::ClientTarget { raw, normalized });
+            exchange.request.extensions.get_or_insert_default().client_target = Some(client);
+        }
+        let passed = run_with(&of_path("set $a 1;"), Some(&auth), &mut exchange);
+        let found = passed.map_or_else(|denial| denial[..3].to_owned(), |(sent, _)| sent);
+        assert_eq!(found, expected, "{raw}");
+    };
+    check("/public", "/public", "GET /public");
+    check("/public/./a", "/public/a", "GET /public/a");
+    check("/login", "/login", "302");
+    check("/admin", "/admin", "403");
+    check("/public/../admin", "/admin", "403");
+    check("/admin/../public", "/public", "403");
+}
+
+#[test]
 fn auth_snippet_with_undefined_condition_variable_returns_500() {
     let status = |configuration: &str| {
         let snippet = "if ($blocked) { return 403; } proxy_set_header X-A $other;".to_owned();
