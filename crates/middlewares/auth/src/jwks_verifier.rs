@@ -102,6 +102,10 @@ impl TokenVerifier {
         if !is_known_key && !matches!(refusal, JwtError::UnknownKey | JwtError::Signature) {
             return Err(fault);
         }
+        // The refusal may come from another key set than the one that has been rotated.
+        let lacks_key = |keys: &KeySet| {
+            matches!(self.verify_with_keys(keys, token, now), Err(JwtError::UnknownKey))
+        };
         for source in &self.sources {
             let keys = match source.keys.cached() {
                 None => match source.keys.get().await {
@@ -111,7 +115,7 @@ impl TokenVerifier {
                         continue;
                     }
                 },
-                Some(_) if is_known_key => continue,
+                Some(known) if is_known_key && !lacks_key(&known) => continue,
                 Some(known) => match source.keys.force_refresh(&known).await {
                     Some(keys) => keys,
                     None => continue,
@@ -277,7 +281,8 @@ mod tests {
 
     use super::*;
 
-    /// An issuer that shows its key in the place of a description.
+    /// An issuer that shows its key in the place of a description. The key's ID is the number of
+    /// earlier requests.
     struct Shown {
         url: String,
         key: EcdsaKeyPair,
@@ -289,11 +294,13 @@ mod tests {
             let point = key.public_key().as_ref();
             let (x, y) =
                 (URL_SAFE_NO_PAD.encode(&point[1..33]), URL_SAFE_NO_PAD.encode(&point[33..]));
-            let keys = json!({"kty": "EC", "crv": "P-256", "x": x, "y": y}).to_string();
+            let mut jwk = json!({"kty": "EC", "crv": "P-256", "x": x, "y": y});
             let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
             let url = format!("http://{}", listener.local_addr().expect("an address"));
             std::thread::spawn(move || {
-                for mut stream in listener.incoming().flatten() {
+                for (count, mut stream) in listener.incoming().flatten().enumerate() {
+                    jwk["kid"] = count.to_string().into();
+                    let keys = jwk.to_string();
                     let _ = stream.read(&mut [0; 4096]);
                     let head = format!("Connection: close\r\nContent-Length: {}", keys.len());
                     let _ = write!(stream, "HTTP/1.1 200 OK\r\n{head}\r\n\r\n{keys}");
@@ -302,10 +309,20 @@ mod tests {
             Self { url, key }
         }
 
+        fn source(&self) -> JwksSource {
+            let client = OutboundHttpClient::new(
+                self.url.parse().expect("a URL"),
+                HttpClientOptions::default(),
+            );
+            let timeout = Duration::from_secs(9);
+            let client = RetryingClient { client: Arc::new(client), timeout, max_retries: 0 };
+            jwks_source_from_issuer(&self.url, client, ControlPlaneSpawner::current())
+        }
+
         /// A token that says it is of `issuer`.
-        fn sign(&self, issuer: &str) -> String {
+        fn sign(&self, issuer: &str, key_id: Option<&str>) -> String {
             let encoded = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
-            let (header, claims) = (json!({"alg": "ES256"}), json!({"iss": issuer}));
+            let (header, claims) = (json!({"alg": "ES256", "kid": key_id}), json!({"iss": issuer}));
             let signed = format!("{}.{}", encoded(header), encoded(claims));
             let signature = self.key.sign(&SystemRandom::new(), signed.as_bytes());
             format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature.expect("a signature")))
@@ -323,25 +340,27 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn rotated_key_is_fetched_although_a_secret_is_configured_too() {
+        let issuer = Shown::start();
+        let verifier = TokenVerifier::new(vec![issuer.source()]);
+        let secret = KeySet::from_secret(b"a secret");
+        for key_id in ["0", "1"] {
+            let token = issuer.sign(&issuer.url, Some(key_id));
+            assert_eq!(verifier.verify(&secret, &token, 1).await.map(|_| ()), Ok(()), "{key_id}");
+        }
+    }
+
+    #[tokio::test]
     async fn key_of_one_issuer_is_rejected_for_another() {
         let both = [Shown::start(), Shown::start()];
-        let source = |shown: &Shown| {
-            let client = OutboundHttpClient::new(
-                shown.url.parse().expect("a URL"),
-                HttpClientOptions::default(),
-            );
-            let timeout = Duration::from_secs(9);
-            let question = RetryingClient { client: Arc::new(client), timeout, max_retries: 0 };
-            jwks_source_from_issuer(&shown.url, question, ControlPlaneSpawner::current())
-        };
-        let issuer = TokenVerifier::new(both.iter().map(source).collect());
+        let issuer = TokenVerifier::new(both.iter().map(Shown::source).collect());
         for (one, other) in [(&both[0], &both[1]), (&both[1], &both[0])] {
             for (named, expected) in [
                 (one.url.clone(), Ok(())),
                 (format!("{}/", one.url), Ok(())),
                 (other.url.clone(), Err(JwtError::Issuer.into())),
             ] {
-                let verified = issuer.verify(&KeySet::default(), &one.sign(&named), 1).await;
+                let verified = issuer.verify(&KeySet::default(), &one.sign(&named, None), 1).await;
                 assert_eq!(verified.map(|_| ()), expected, "{named}");
             }
         }
