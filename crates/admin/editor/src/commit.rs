@@ -380,6 +380,11 @@ impl Editor {
         let (editor, reference) = (Arc::clone(self), entry.lookup_id());
         self.runtime.spawn(async move {
             tokio::time::sleep(left).await;
+            // After a restart, the deadline may have passed before any configuration is active.
+            let mut state = editor.state.clone();
+            if state.wait_for(|state| state.generation > 0).await.is_err() {
+                return;
+            }
             let _ =
                 tokio::task::spawn_blocking(move || editor.roll_back_unconfirmed(&reference)).await;
         });

@@ -1,10 +1,12 @@
 //! Edits that may lock their author out, and edits that cannot be recorded.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use super::{COMPANY, HASH, SHOP, Stage, call_as, eventually, role_settings};
+use crate::binary::ferrovia;
 
 /// Expects whether the owner has to confirm other middlewares on the dashboard's router.
 #[track_caller]
@@ -53,6 +55,21 @@ fn lockout_is_rolled_back_although_its_edit_has_fixed_an_error() {
     ]);
     let (_, response) = call_as(&stage, "ann", "POST apply", &json!({"changes": changes}));
     assert!(response["keepBefore"].is_string(), "{response}");
+    eventually("the change is rolled back", || stage.files() == before);
+}
+
+#[test]
+fn lockout_is_rolled_back_if_its_deadline_has_passed_while_the_proxy_was_down() {
+    let mut stage = Stage::start(role_settings(), &[("r.yml", &COMPANY.replace("HASH", HASH))]);
+    let before = stage.files();
+    let change = json!({"path": ["http", "routers", "api", "rule"], "value": "Host(`elsewhere`)"});
+    let (_, response) = call_as(&stage, "ann", "POST apply", &json!({"changes": [change]}));
+    assert!(response["keepBefore"].is_string(), "{response}");
+    let deadline = Instant::now() + Duration::from_secs(3);
+    stage.0.signal("KILL");
+    stage.0.wait_for_exit();
+    eventually("the deadline passes", || Instant::now() > deadline);
+    let _restarted = ferrovia().spawn_in(stage.0.directory());
     eventually("the change is rolled back", || stage.files() == before);
 }
 
