@@ -28,9 +28,9 @@ pub(super) struct Account {
     pub(super) used: u64,
     #[serde(default)]
     lockout: Lockout,
-    /// Cookies of earlier releases are valid if they were issued at or after this Unix time.
+    /// Earlier releases accept the cookies that were issued at or after this Unix time.
     #[serde(default)]
-    pub(super) since: u64,
+    since: u64,
     #[serde(default, skip_serializing_if = "Revisions::is_zero")]
     pub(super) revisions: Revisions,
     /// Whether a session alone has set the password or granted the owner role. The session may

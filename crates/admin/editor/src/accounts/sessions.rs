@@ -23,10 +23,9 @@ pub(super) struct Session {
     id: String,
     pub(super) name: String,
     began: u64,
-    /// Binds the session to one account and one password, independently of the clock. Cookies of
-    /// earlier releases lack it.
-    #[serde(default)]
-    credential: Option<TokenHash>,
+    /// Binds the session to one account and one password, independently of the clock. It also keeps
+    /// data nodes, which know the cookie key but no password hash, from issuing sessions.
+    credential: TokenHash,
 }
 
 impl SessionCookies {
@@ -54,7 +53,7 @@ impl SessionCookies {
         name: &str,
         account: &Account,
     ) -> Option<Vec<HeaderValue>> {
-        let credential = Some(credential_hash(account));
+        let credential = credential_hash(account);
         let session =
             Session { id: random_id()?, name: name.to_owned(), began: unix_now(), credential };
         let sealed =
@@ -92,10 +91,7 @@ impl SessionCookies {
 impl Session {
     /// Returns `true` if the session is valid for the account that has its name.
     pub(super) fn is_valid_for(&self, account: &Account) -> bool {
-        match self.credential {
-            Some(own) => own == credential_hash(account),
-            None => self.began >= account.since,
-        }
+        self.credential == credential_hash(account)
     }
 
     fn revocation_key(&self) -> RevocationKey {
@@ -130,17 +126,12 @@ const SESSION_SECONDS: u64 = 12 * 3600;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authorization::Role;
 
     #[test]
-    fn cookies_of_earlier_releases_are_valid_until_the_account_changes() {
-        let session = format!(r#"{{"id": "a", "name": "tom", "began": {}}}"#, unix_now());
-        let session: Session = serde_json::from_str(&session).expect("a session");
-        let stored = r#"{"password": "$2b$10$a", "role": "viewer", "hosts": null, "factor": null, "used": 0, "since": 0}"#;
-        let mut account: Account = serde_json::from_str(stored).expect("an account");
-        assert!(session.is_valid_for(&account));
-        account.set_password("$2b$10$b".to_owned());
-        assert!(!session.is_valid_for(&account));
-        assert!(!session.is_valid_for(&Account::new("$2b$10$a".to_owned(), Role::Owner, None)));
+    fn session_without_a_credential_is_rejected() {
+        let mut session = serde_json::json!({"id": "a", "name": "tom", "began": unix_now()});
+        assert!(Session::deserialize(&session).is_err());
+        session["credential"] = serde_json::json!(hash_parts(&[b"$2b$10$a"]));
+        assert!(Session::deserialize(&session).is_ok());
     }
 }
