@@ -47,16 +47,21 @@ fn sorts_before(
 pub(super) fn effective_order(options: &[Directive]) -> Vec<String> {
     let mut order: Vec<String> = DEFAULT_ORDER.iter().map(ToString::to_string).collect();
     for option in options.iter().filter(|option| option.name() == "order") {
-        let name = option.consume_word(1).to_owned();
-        let at = |order: &[String]| order.iter().position(|known| *known == option.consume_word(3));
-        order.retain(|known| *known != name);
-        let position = match option.consume_word(2) {
-            "first" => 0,
-            "before" => at(&order).unwrap_or(order.len()),
-            "after" => at(&order).map_or(order.len(), |position| position + 1),
-            _ => order.len(),
+        let [name, place, anchor] = [1, 2, 3].map(|at| option.consume_word(at));
+        // Moving `handle_path` must not move `handle`.
+        let name = if name == "handle_path" { name } else { canonical_name(name) };
+        let anchor = canonical_name(anchor);
+        let mut others: Vec<String> = order.iter().filter(|it| *it != name).cloned().collect();
+        let position = match (place, others.iter().position(|known| known == anchor)) {
+            ("first", _) => 0,
+            ("last", _) => others.len(),
+            ("before", Some(at)) => at,
+            ("after", Some(at)) => at + 1,
+            // The anchor is a plugin's directive. A guess could move a guard behind what it guards.
+            _ => continue,
         };
-        order.insert(position, name);
+        others.insert(position, name.to_owned());
+        order = others;
     }
     order
 }

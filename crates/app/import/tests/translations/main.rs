@@ -2,6 +2,7 @@
 
 mod cache;
 mod caddy;
+mod exact_meaning;
 mod fail_closed;
 mod haproxy;
 mod haproxy_checks;

@@ -1,0 +1,25 @@
+//! Forms whose obvious translation has another meaning than the original.
+
+use import::LineOutcome;
+
+use crate::Translation;
+
+fn translated(name: &str, text: &str) -> Translation {
+    Translation::of(name, &[(name, text)]).expect("a translation")
+}
+
+/// The directives begin in line 2.
+fn caddy(lines: &str) -> Translation {
+    translated("/Caddyfile", &format!("http://a.org {{\n {lines}\n}}\n"))
+}
+
+#[test]
+fn caddy_order_keeps_a_guard_before_the_upstream() {
+    let site = |order: &str, guard: &str| {
+        let site = format!("http://a.org {{\n {guard}\n reverse_proxy b:80\n}}\n");
+        translated("/Caddyfile", &format!("{{\n order {order}\n}}\n{site}"))
+    };
+    site("authorize before basicauth", "authorize with policy").is_closed_by(5).lacks("service: b");
+    site("authorize after authenticate", "authorize with policy").lacks("service: b");
+    site("forward_auth before basicauth", "forward_auth c:80").mentions("forwardAuth:");
+}
