@@ -331,7 +331,7 @@ pub(super) fn wildcard_to_regex(pattern: &str) -> Option<String> {
     go_compat::go_regex::GoRegex::new(&regex).is_ok().then_some(regex)
 }
 
-fn host_condition(name: &str) -> Condition {
+pub(super) fn host_condition(name: &str) -> Condition {
     match name.strip_prefix("*.") {
         Some(rest) if !rest.contains('*') => Condition::host(name),
         _ if name.contains('*') => {

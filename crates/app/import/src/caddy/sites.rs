@@ -8,7 +8,9 @@ use util::url::{UrlParts, split_scheme};
 
 use crate::caddy::Reader;
 use crate::caddy::directives::BlockContext;
-use crate::caddy::matchers::{NamedMatchers, expand_private_ranges};
+use crate::caddy::matchers::{
+    NamedMatchers, expand_private_ranges, host_condition, path_condition,
+};
 use crate::caddy::parse::Directive;
 use crate::condition::Condition;
 use crate::invalid_utf8::{has_invalid_bytes, valid_prefix};
@@ -187,7 +189,7 @@ impl Reader<'_> {
                     port: port.to_owned(),
                     is_tls,
                     bind_address: interface.clone(),
-                    path: path.trim_end_matches(['/', '*']).to_owned(),
+                    path: path.to_owned(),
                 }));
             }
         }
@@ -265,22 +267,19 @@ impl Reader<'_> {
         let any_host = binding.hosts.iter().any(String::is_empty);
         let hosts = match any_host {
             true => Condition::Always,
-            false => Condition::any(binding.hosts.iter().map(|host| Condition::host(host))),
+            false => Condition::any(binding.hosts.iter().map(|host| host_condition(host))),
         };
-        if has_invalid_bytes(&binding.path) {
-            self.report.mark_denied(&site.span, "its path is not UTF-8");
-            self.is_site_denied = true;
-        }
-        let path = match valid_prefix(&binding.path) {
-            "" => Condition::Always,
-            path => Condition::from_matcher("PathPrefix", path),
-        };
+        let path = self.translate_site_path(&binding.path, &site.span);
         let tls = self.translate_site_tls(site, binding.listener_index, &binding.hosts);
         // TLS options are bound to hosts: a rule without a host gets the default options.
         let has_options = tls.as_ref().or(Some(&self.model.listeners[binding.listener_index].tls));
         let has_options =
             has_options.is_some_and(|tls| !tls.to_config::<RouterTls>().options.is_empty());
         let hosts = if any_host && has_options { Condition::host("*") } else { hosts };
+        if has_options && hosts.has_matcher(&["HostRegexp"]) {
+            self.report.mark_denied(&site.span, "TLS options cannot apply to this wildcard");
+            self.is_site_denied = true;
+        }
         let condition = hosts.and(&path);
         let context = BlockContext { site: name.clone(), ..BlockContext::default() };
         let server = self.server_options_for(&self.model.listeners[binding.listener_index].address);
@@ -294,10 +293,11 @@ impl Reader<'_> {
             let refusal = FlowEffect::Answer(vec![MiddlewareStep::respond(403, &site.span)]);
             items = vec![FlowItem::new(Condition::Always, refusal, &site.span)];
         }
-        // Otherwise a wildcard or catch-all site would handle the remaining requests.
+        // Otherwise a later site for the same hosts would handle the remaining requests.
+        let may_overlap =
+            |host: &String| host.is_empty() || host.contains('*') || binding.hosts.contains(host);
         let is_caught = later.iter().any(|other| {
-            other.listener_index == binding.listener_index
-                && other.hosts.iter().any(|host| host.is_empty() || host.contains('*'))
+            other.listener_index == binding.listener_index && other.hosts.iter().any(may_overlap)
         });
         if is_caught {
             let end = FlowEffect::Answer(vec![MiddlewareStep::respond(200, &site.span)]);
@@ -310,6 +310,24 @@ impl Reader<'_> {
         if !flow.flatten(&mut self.model, &items, way) {
             let reason = "returns 403 for some requests: the conditions have too many combinations";
             self.report.mark_fail_closed(&site.span, reason, "add routers for these requests");
+        }
+    }
+
+    /// Translates the path of a site address, which is a path matcher. If that fails, the site
+    /// denies all paths that start like it.
+    fn translate_site_path(&mut self, path: &str, span: &SourceSpan) -> Condition {
+        if path.is_empty() {
+            return Condition::Always;
+        }
+        if let Some(condition) = path_condition(path).filter(|_| !has_invalid_bytes(path)) {
+            return condition;
+        }
+        self.report.mark_denied(span, "its path cannot be translated");
+        self.is_site_denied = true;
+        let literal = valid_prefix(path).split(['%', '*', '?', '[', '\\']).next();
+        match literal.and_then(|it| it.split("//").next()).unwrap_or_default() {
+            "" => Condition::Always,
+            start => Condition::from_matcher("PathPrefix", start),
         }
     }
 

@@ -23,3 +23,16 @@ fn caddy_order_keeps_a_guard_before_the_upstream() {
     site("authorize after authenticate", "authorize with policy").lacks("service: b");
     site("forward_auth before basicauth", "forward_auth c:80").mentions("forwardAuth:");
 }
+
+#[test]
+fn caddy_site_address_matches_like_a_matcher() {
+    let site = |address: &str, line: &str| {
+        let rest = "http://a.org {\n reverse_proxy b:80\n}\n";
+        translated("/Caddyfile", &format!("http://{address} {{\n {line}\n}}\n{rest}"))
+    };
+    site("a.org/open", "reverse_proxy c:80").mentions("(?i)^/open$`");
+    site("a.org/admin/*", "respond 403").mentions("(?i)^/admin/`");
+    site("a.org/admin/*", "header X-A b").mentions("(?i)^/admin/`");
+    site("a.org/a%20b", "reverse_proxy c:80").is_closed_by(1);
+    site("*.*.org", "respond 403").mentions(r"^[^.]+\.[^.]+\.org$");
+}
