@@ -422,8 +422,7 @@ fn strip_query(argument: &str) -> &str {
 }
 
 fn resolve_directive_matcher(line: &Directive, matchers: &mut NamedMatchers) -> DirectiveMatcher {
-    let is_quoted = line.words.get(1).is_some_and(|word| word.is_quoted);
-    let word = if is_quoted || !takes_matcher(line) { "" } else { line.peek(1) };
+    let word = if takes_matcher(line) { line.peek(1) } else { "" };
     matchers.resolve(word, &line.span)
 }
 

@@ -36,3 +36,8 @@ fn caddy_site_address_matches_like_a_matcher() {
     site("a.org/a%20b", "reverse_proxy c:80").is_closed_by(1);
     site("*.*.org", "respond 403").mentions(r"^[^.]+\.[^.]+\.org$");
 }
+
+#[test]
+fn caddy_matcher_may_be_quoted() {
+    caddy("respond \"/admin*\" 403\n reverse_proxy b:80").has(&["(?i)^/admin", "service: b"]);
+}
