@@ -33,6 +33,16 @@ pub(super) struct BlockContext {
     pub(super) captures: Option<PathCaptures>,
 }
 
+impl BlockContext {
+    /// Adapts the matchers of `root`, which saw the path before `prefix` was stripped.
+    fn restore_prefix_for_roots(&mut self, prefix: &str) {
+        let restore = PathRewrite::Swapped { from: String::new(), to: prefix.to_owned() };
+        for (condition, _) in self.roots.iter_mut().filter(|_| !prefix.is_empty()) {
+            *condition = condition.map_to_original_path(&restore);
+        }
+    }
+}
+
 impl Reader<'_> {
     /// Translates a block to items. In a `route` they keep their file order.
     pub(super) fn translate_block(
@@ -89,6 +99,9 @@ impl Reader<'_> {
             let mut own = context.clone();
             own.captures =
                 matched.captures.clone().or(own.captures).filter(|_| line.name() != "handle_path");
+            if line.name() == "handle_path" {
+                own.restore_prefix_for_roots(matched.stripped_prefix());
+            }
             if is_listed("rewrite uri try_files handle handle_path route", line.name()) {
                 context.captures = None;
             }
@@ -234,13 +247,7 @@ impl Reader<'_> {
             "handle" | "handle_path" | "route" => {
                 let mut inner = Vec::new();
                 if line.name() == "handle_path" {
-                    let path = matched.path.as_deref().unwrap_or_default();
-                    inner.extend(
-                        self.strip_prefix_item(
-                            line,
-                            path.trim_end_matches('*').trim_end_matches('/'),
-                        ),
-                    );
+                    inner.extend(self.strip_prefix_item(line, matched.stripped_prefix()));
                 }
                 inner.extend(self.translate_block(
                     line.lines(),

@@ -52,6 +52,13 @@ pub(super) struct DirectiveMatcher {
     pub(super) captures: Option<PathCaptures>,
 }
 
+impl DirectiveMatcher {
+    /// Returns the prefix that `handle_path` strips with this matcher.
+    pub(super) fn stripped_prefix(&self) -> &str {
+        self.path.as_deref().unwrap_or_default().trim_end_matches('*').trim_end_matches('/')
+    }
+}
+
 impl NamedMatchers {
     pub(super) fn new(is_tls: bool, client_ip_source: ClientIpSource) -> Self {
         Self { is_tls, client_ip_source, ..Self::default() }

@@ -41,3 +41,10 @@ fn caddy_site_address_matches_like_a_matcher() {
 fn caddy_matcher_may_be_quoted() {
     caddy("respond \"/admin*\" 403\n reverse_proxy b:80").has(&["(?i)^/admin", "service: b"]);
 }
+
+#[test]
+fn caddy_root_is_selected_by_the_unstripped_path() {
+    caddy("root /docs/* /manual\n root * /site\n handle_path /docs/* {\n file_server\n }")
+        .mentions("root: /manual")
+        .lacks("root: /site");
+}
