@@ -110,6 +110,12 @@ impl FlowItem {
         }
     }
 
+    /// Returns `true` if the item or any nested item has a condition on the path.
+    fn tests_path(&self) -> bool {
+        self.condition.has_matcher(&["Path", "PathPrefix", "PathRegexp"])
+            || matches!(&self.effect, FlowEffect::Enter(inner) if inner.iter().any(Self::tests_path))
+    }
+
     /// Returns `true` if the item or any nested item changes the path or host.
     fn rewrites_target(&self) -> bool {
         match &self.effect {
@@ -197,6 +203,35 @@ impl RuleFlattener<'_> {
         completed.branches.push((branch, String::new()));
     }
 
+    /// Continues a branch after a rewrite. Without `/api`, the path `/apiadmin` reaches the upstream
+    /// as `/admin`, so later conditions must see that too.
+    fn follow_rewrite(
+        &self,
+        model: &mut ConfigModel,
+        rewrite: &PathRewrite,
+        rest: &[FlowItem],
+        mut branch: FlowBranch,
+        completed: &mut CompletedBranches,
+    ) {
+        let mut rewrite = rewrite.clone();
+        if let Some((has_slash, others)) = rewrite.split_by_leading_slash()
+            && rest.iter().any(FlowItem::tests_path)
+        {
+            let has_slash = has_slash.map_to_original_path(&branch.path_rewrite);
+            if !has_slash.is_translatable() {
+                rewrite = PathRewrite::Unknown;
+            } else if !branch.condition.implies(&has_slash) {
+                let condition = branch.condition.and(&has_slash);
+                let path_rewrite = branch.path_rewrite.compose(&rewrite);
+                let with_slash = FlowBranch { condition, path_rewrite, ..branch.clone() };
+                self.collect_branches(model, rest, with_slash, completed);
+                rewrite = others;
+            }
+        }
+        branch.path_rewrite = branch.path_rewrite.compose(&rewrite);
+        self.collect_branches(model, rest, branch, completed);
+    }
+
     /// Follows the branch where a condition holds. Returns `true` if it holds for all remaining
     /// requests.
     fn follow_branch(
@@ -239,12 +274,8 @@ impl RuleFlattener<'_> {
                     return false;
                 }
                 taken.steps.push(step.clone());
-                taken.path_rewrite = if changed.is_translatable() {
-                    taken.path_rewrite.compose(view)
-                } else {
-                    PathRewrite::Unknown
-                };
-                self.collect_branches(model, rest, taken, completed);
+                let view = if changed.is_translatable() { view } else { &PathRewrite::Unknown };
+                self.follow_rewrite(model, view, rest, taken, completed);
                 if !is_for_all && changed.is_translatable() {
                     return false;
                 }

@@ -4,6 +4,7 @@ use config::dynamic::StripPrefixRegex;
 
 use crate::caddy::Reader;
 use crate::caddy::captures::{PathCaptures, resolve_captures};
+use crate::caddy::matchers::path_condition;
 use crate::caddy::parse::Directive;
 use crate::condition::{Condition, escape_regex};
 use crate::middleware_steps::MiddlewareStep;
@@ -40,8 +41,14 @@ impl Reader<'_> {
         let span = &line.span;
         let (regex, replacement) = match (line.name(), &line.consume_arguments()[..]) {
             ("uri", ["strip_prefix", prefix]) => {
-                let prefix = format!("/{}", prefix.trim_matches('/'));
-                return self.strip_prefix_item(line, &prefix).map(|item| item.effect);
+                let stripped = format!("/{}", prefix.trim_matches('/'));
+                let item = self.strip_prefix_item(line, &stripped)?;
+                // `/api/` leaves `/apiary` alone.
+                let below = prefix.ends_with('/').then(|| path_condition(&format!("{stripped}/*")));
+                return Some(match below.flatten() {
+                    Some(condition) => FlowEffect::Enter(vec![FlowItem { condition, ..item }]),
+                    None => item.effect,
+                });
             }
             ("uri", ["strip_suffix", suffix]) => {
                 (format!("^(.*){}$", escape_regex(suffix)), "$1".to_owned())

@@ -48,3 +48,24 @@ fn caddy_root_is_selected_by_the_unstripped_path() {
         .mentions("root: /manual")
         .lacks("root: /site");
 }
+
+/// The rules begin in line 4.
+fn haproxy(rules: &str) -> Translation {
+    let backend = "backend b\n mode http\n server a a:80\n";
+    let frontend = format!("frontend in\n mode http\n bind :80\n {rules}\n default_backend b\n");
+    translated("/h.cfg", &(frontend + backend))
+}
+
+#[test]
+fn rule_after_a_stripped_prefix_sees_the_added_slash() {
+    let site = |path: &str| {
+        caddy(&format!("handle_path {path} {{\n respond /admin* 403\n reverse_proxy b:80\n }}"))
+    };
+    site("/api*").mentions("^/api/admin").mentions("^/apiadmin");
+    site("/api/*").mentions("^/api/admin").lacks("^/apiadmin");
+    haproxy(
+        "http-request set-path %[path,regsub(^/api,)]\n http-request deny if { path_beg /admin }",
+    )
+    .mentions("PathPrefix(`/apiadmin`)");
+    caddy("uri strip_prefix /api/\n reverse_proxy b:80").mentions("PathRegexp(`(?i)^/api/`)");
+}
