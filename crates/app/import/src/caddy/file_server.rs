@@ -143,6 +143,7 @@ impl Reader<'_> {
         root: &str,
         patterns: &[(String, &SourceSpan)],
     ) -> Option<Vec<String>> {
+        let root = absolute_path(root);
         let root = root.trim_end_matches('/');
         let mut hidden = Vec::new();
         for (pattern, span) in patterns {
@@ -168,10 +169,17 @@ impl Reader<'_> {
             }
         }
         let files = self.files.borrow();
-        let own = files.loaded_file_names().filter_map(|name| name.strip_prefix(root));
+        let names: Vec<String> = files.loaded_file_names().map(|it| absolute_path(it)).collect();
+        let own = names.iter().filter_map(|name| name.strip_prefix(root));
         hidden.extend(own.filter(|rest| rest.starts_with('/')).map(str::to_owned));
         Some(hidden)
     }
+}
+
+/// Resolves a path against the working directory, so that two spellings of it compare equal.
+fn absolute_path(path: &str) -> String {
+    let absolute = std::path::absolute(path).map(|it| it.display().to_string());
+    util::url_path::clean(absolute.as_deref().unwrap_or(path))
 }
 
 /// Returns the `hide` patterns of a `file_server`, each with its line.

@@ -69,3 +69,12 @@ fn rule_after_a_stripped_prefix_sees_the_added_slash() {
     .mentions("PathPrefix(`/apiadmin`)");
     caddy("uri strip_prefix /api/\n reverse_proxy b:80").mentions("PathRegexp(`(?i)^/api/`)");
 }
+
+#[test]
+fn caddyfile_stays_hidden_under_another_spelling_of_the_root() {
+    let text = "http://a.org {\n root * /srv/.\n file_server\n}\n";
+    translated("/srv/Caddyfile", text).mentions("hide: [/Caddyfile]");
+    let here = std::env::current_dir().expect("a working directory");
+    translated(&format!("{}/Caddyfile", here.display()), &text.replace("/srv/.", "."))
+        .mentions("hide: [/Caddyfile]");
+}
