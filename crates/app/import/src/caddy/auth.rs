@@ -20,8 +20,8 @@ impl Reader<'_> {
         if addresses.len() > 1 {
             self.report.mark_broken(span, "only the first auth server is called", "");
         }
-        let Some(server) = addresses.first().and_then(|address| self.parse_upstream(line, address))
-        else {
+        let server = addresses.first().and_then(|address| self.parse_upstream(line, address));
+        let Some(server) = server.filter(|it| it.url.starts_with("http")) else {
             self.report.mark_fail_closed(
                 span,
                 "returns 403 for all requests: the auth server has no usable address",

@@ -87,7 +87,7 @@ fn has_supported_arguments(line: &Directive) -> bool {
     match line.name() {
         "max_size" => crate::byte_size::parse(line.consume_word(1)).is_some(),
         "transport" => line.consume_arguments() == ["http"],
-        "index" => !line.peek_arguments().iter().any(|it| has_placeholder(it)),
+        "index" | "uri" => !line.peek_arguments().iter().any(|it| has_placeholder(it)),
         "policy" => is_listed("first_exist first_exist_fallback", line.consume_word(1)),
         _ => true,
     }

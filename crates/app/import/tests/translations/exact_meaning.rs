@@ -78,3 +78,9 @@ fn caddyfile_stays_hidden_under_another_spelling_of_the_root() {
     translated(&format!("{}/Caddyfile", here.display()), &text.replace("/srv/.", "."))
         .mentions("hide: [/Caddyfile]");
 }
+
+#[test]
+fn caddy_forward_auth_without_an_equivalent_fails_closed() {
+    caddy("forward_auth c:80 {\n uri /check?path={path}\n }\n reverse_proxy b:80").is_closed_by(3);
+    caddy("forward_auth unix//run/c.sock {\n uri /check\n }\n reverse_proxy b:80").is_closed_by(2);
+}
