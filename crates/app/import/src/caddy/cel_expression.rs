@@ -231,9 +231,11 @@ fn translate_string_method(name: &str, method: &str, text: &str) -> Option<Condi
         "matches" => text.to_owned(),
         _ => return None,
     };
-    GoRegex::new(&pattern).ok()?;
+    let regex = GoRegex::new(&pattern).ok()?;
     match name {
         _ if is_path => Some(Condition::from_matcher("PathRegexp", pattern)),
+        // The placeholder of a missing header or parameter is empty, but no matcher matches it.
+        _ if regex.is_match("") => None,
         // Hosts are compared in lowercase, and a regex cannot be lowercased safely.
         "host" if method != "matches" => {
             Some(Condition::from_matcher("HostRegexp", pattern.to_lowercase()))

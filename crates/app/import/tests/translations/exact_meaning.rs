@@ -84,3 +84,8 @@ fn caddy_forward_auth_without_an_equivalent_fails_closed() {
     caddy("forward_auth c:80 {\n uri /check?path={path}\n }\n reverse_proxy b:80").is_closed_by(3);
     caddy("forward_auth unix//run/c.sock {\n uri /check\n }\n reverse_proxy b:80").is_closed_by(2);
 }
+
+#[test]
+fn caddy_expression_that_matches_a_missing_header_fails_closed() {
+    caddy("@a `{header.X-A}.matches('^$')`\n respond @a 403\n reverse_proxy b:80").is_closed_by(3);
+}
