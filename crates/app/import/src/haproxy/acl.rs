@@ -9,7 +9,7 @@ use crate::haproxy::access_heuristics::is_protocol_detection;
 use crate::haproxy::acl_match_args::AclComparison;
 use crate::haproxy::acl_patterns::{
     base_condition, decoded_path_condition, host_condition, ip_condition, list_element_regex,
-    path_condition, raw_host_condition,
+    path_condition, query_condition, query_regexp_condition, raw_host_condition,
 };
 use crate::haproxy::bind::BindAddress;
 use crate::haproxy::client_address::SrcAddress;
@@ -443,14 +443,6 @@ fn named_value_condition(
 
 /// Builds a condition from a name and a value or regex.
 type Matcher = fn(&str, &str) -> Condition;
-
-fn query_condition(name: &str, value: &str) -> Condition {
-    Condition::Is("Query", vec![name.to_owned(), value.to_owned()])
-}
-
-fn query_regexp_condition(name: &str, pattern: &str) -> Condition {
-    Condition::Is("QueryRegexp", vec![name.to_owned(), pattern.to_owned()])
-}
 
 pub(super) const TRUST_HINT: &str =
     "add the load balancer to entryPoints.*.forwardedHeaders.trustedIPs";

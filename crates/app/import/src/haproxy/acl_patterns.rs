@@ -1,5 +1,9 @@
 //! Converts ACL patterns to matchers for hosts, paths and list-valued headers.
 
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+
 use crate::condition::{Condition, UnknownCondition, escape_regex};
 use crate::haproxy::acl_match_args::AclComparison;
 use crate::ip_allowlist::parse_ip_range;
@@ -39,6 +43,13 @@ pub(super) fn host_condition(
 }
 
 pub(super) fn path_condition(value: &str, test: &AclComparison) -> Option<Condition> {
+    if value.contains('%') {
+        let raw = test.to_regex(value)?;
+        let decoded = decode_escapes(&raw, |byte| RESERVED.contains(char::from(byte)));
+        if decoded != raw {
+            return Some(Condition::from_matcher("PathRegexp", decoded));
+        }
+    }
     if value.starts_with('/') && !test.ignores_case {
         match test.method.as_str() {
             "" | "str" => return Some(Condition::from_matcher("Path", value)),
@@ -47,6 +58,36 @@ pub(super) fn path_condition(value: &str, test: &AclComparison) -> Option<Condit
         }
     }
     test.to_regex(value).map(|pattern| Condition::from_matcher("PathRegexp", pattern))
+}
+
+/// Matches a query parameter with exactly this raw value.
+pub(super) fn query_condition(name: &str, value: &str) -> Condition {
+    if !value.contains(['%', '+']) {
+        return Condition::Is("Query", vec![name.to_owned(), value.to_owned()]);
+    }
+    query_regexp_condition(name, &format!("^{}$", escape_regex(&value.replace('+', " "))))
+}
+
+/// Matches a query parameter against a regex for its raw value.
+pub(super) fn query_regexp_condition(name: &str, pattern: &str) -> Condition {
+    Condition::Is("QueryRegexp", vec![name.to_owned(), decode_escapes(pattern, |_| false)])
+}
+
+/// Converts a regex for raw text to one for the text that rules see, which `keeps` only some
+/// escapes. Those of unreserved characters stay too: a rule against `%2e` must not match every dot.
+fn decode_escapes(pattern: &str, keeps: fn(u8) -> bool) -> String {
+    static ESCAPES: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new("(%[0-9A-Fa-f]{2})+").expect("the regex is valid"));
+    let stays = |byte: u8| keeps(byte) || byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    let literal = |c: char| match c.is_ascii_control() {
+        true => format!(r"\x{:02x}", u32::from(c)),
+        false => escape_regex(&c.to_string()),
+    };
+    let decode = |found: &Captures<'_>| -> String {
+        let bytes = util::percent::decode_except(found[0].as_bytes(), stays);
+        String::from_utf8_lossy(&bytes).chars().map(literal).collect()
+    };
+    ESCAPES.replace_all(pattern, decode).into_owned()
 }
 
 /// Converts a pattern for `base`, the `Host` header followed by the path.
@@ -67,7 +108,7 @@ pub(super) fn base_condition(value: &str, test: &AclComparison) -> Option<Condit
 /// Converts a pattern for the fully percent-decoded path. Rules still see reserved characters
 /// encoded.
 pub(super) fn decoded_path_condition(value: &str, test: &AclComparison) -> Option<Condition> {
-    let is_reserved = |c: char| ":/?#[]@!$&'()*+,;=%".contains(c);
+    let is_reserved = |c: char| RESERVED.contains(c);
     let is_plain = !value.chars().skip(1).any(is_reserved);
     if is_plain && ["", "str", "beg"].contains(&test.method.as_str()) {
         return path_condition(value, test);
@@ -151,3 +192,6 @@ pub(super) fn raw_host_condition(value: &str, test: &AclComparison) -> Option<Co
         false => host_condition(value, test, "Host", "HostRegexp"),
     }
 }
+
+/// The characters whose escapes rules see in a path.
+const RESERVED: &str = ":/?#[]@!$&'()*+,;=%";

@@ -89,3 +89,18 @@ fn caddy_forward_auth_without_an_equivalent_fails_closed() {
 fn caddy_expression_that_matches_a_missing_header_fails_closed() {
     caddy("@a `{header.X-A}.matches('^$')`\n respond @a 403\n reverse_proxy b:80").is_closed_by(3);
 }
+
+#[test]
+fn haproxy_pattern_with_escapes_matches_the_decoded_request() {
+    for (acl, rule) in [
+        ("path_beg /a%20b", "PathRegexp(`^/a b`)"),
+        ("path /caf%C3%A9", "PathRegexp(`^/café$`)"),
+        ("path_sub %2f", "PathRegexp(`%2F`)"),
+        ("path_sub %2e", "PathRegexp(`%2E`)"),
+        ("path_reg a%0d|%7C", r"PathRegexp(`a\x0d|\|`)"),
+        ("path_beg /a%2Fb", "PathPrefix(`/a%2Fb`)"),
+        ("url_param(q) a+b%2Fc", "QueryRegexp(`q`, `^a b/c$`)"),
+    ] {
+        haproxy(&format!("http-request deny if {{ {acl} }}")).mentions(rule);
+    }
+}
