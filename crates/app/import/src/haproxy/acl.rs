@@ -223,7 +223,10 @@ impl<'a> AclContext<'a> {
             && MATCH_METHODS.contains(&method)
             && BASE_SAMPLES.contains(&name)
         {
-            test.method = method.to_owned();
+            // `-m` overrides the method in the name.
+            if test.method.is_empty() {
+                test.method = method.to_owned();
+            }
             sample.name = name.to_owned();
         }
         let is_of_request = || {

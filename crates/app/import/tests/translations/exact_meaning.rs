@@ -104,3 +104,8 @@ fn haproxy_pattern_with_escapes_matches_the_decoded_request() {
         haproxy(&format!("http-request deny if {{ {acl} }}")).mentions(rule);
     }
 }
+
+#[test]
+fn haproxy_match_method_overrides_that_of_the_keyword() {
+    haproxy("http-request deny if { path_beg -m sub /admin }").mentions("PathRegexp(`/admin`)");
+}
