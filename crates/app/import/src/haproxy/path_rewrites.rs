@@ -9,7 +9,7 @@ use crate::string_template::path_prefix_regex;
 
 impl Reader<'_> {
     pub(super) fn translate_path_rewrite(
-        &self,
+        &mut self,
         line: &Line,
         keyword: &str,
         at: usize,
@@ -36,6 +36,14 @@ impl Reader<'_> {
             }
         };
         go_compat::go_regex::GoRegex::new(&regex).ok()?;
+        // The middleware would encode the start of a new query as part of the path.
+        if replacement.contains('?') {
+            return None;
+        }
+        let copies_query = first.starts_with("%[url") || first.starts_with("%[pathq");
+        if ["set-uri", "set-pathq"].contains(&keyword) && !copies_query {
+            self.report.mark_approximate(&line.span, "the client's query string is kept");
+        }
         let view = crate::string_template::classify_rewrite(&regex, &replacement);
         Some((MiddlewareStep::replace_path(&regex, &replacement, &line.span), view))
     }

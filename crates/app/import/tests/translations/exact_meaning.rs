@@ -109,3 +109,9 @@ fn haproxy_pattern_with_escapes_matches_the_decoded_request() {
 fn haproxy_match_method_overrides_that_of_the_keyword() {
     haproxy("http-request deny if { path_beg -m sub /admin }").mentions("PathRegexp(`/admin`)");
 }
+
+#[test]
+fn haproxy_rewrite_of_the_query_is_reported() {
+    haproxy("http-request set-uri /new?x=1").is_closed_by(4);
+    haproxy("http-request set-pathq /new").line(4, LineOutcome::Close);
+}
