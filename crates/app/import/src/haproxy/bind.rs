@@ -38,6 +38,8 @@ pub(super) struct BindAddress {
     pub(super) is_ipv6_only: bool,
     /// Whether the PROXY protocol supplies the client address.
     pub(super) accepts_proxy_protocol: bool,
+    /// With the PROXY protocol, the ports of all `bind` lines.
+    pub(super) bound_ports: Vec<String>,
     pub(super) peers: ConnectionPeers,
     /// The address that `src` refers to before and after `set-src`.
     pub(super) initial_src_address: SrcAddress,
@@ -87,6 +89,7 @@ impl Reader<'_> {
             self.report.mark_equivalent(&line.span, &["entryPoints.*.address"]);
             let clients = if is_tls { self.translate_client_auth(line) } else { None };
             let accepts_proxy_protocol = line.consume_flag("accept-proxy");
+            let bound_ports = if accepts_proxy_protocol { self.bound_ports() } else { Vec::new() };
             let too_open = self.check_lost_restrictions(line, clients.is_some());
             let options =
                 if is_tls { self.add_bind_tls_options(proxy, line, clients) } else { None };
@@ -109,6 +112,7 @@ impl Reader<'_> {
                         tls_options: options.clone(),
                         is_denied,
                         accepts_proxy_protocol,
+                        bound_ports: bound_ports.clone(),
                         ..entry
                     };
                     let (frontend, span) = (proxy.name().to_owned(), line.span.clone());
@@ -190,6 +194,13 @@ impl Reader<'_> {
             return None;
         }
         Some((host, (low..=high).map(|port| port.to_string()).collect()))
+    }
+
+    fn bound_ports(&self) -> Vec<String> {
+        let lines = self.sections.iter().flat_map(|section| &section.lines);
+        let addresses =
+            lines.filter(|it| it.peek(0) == "bind").flat_map(|it| it.peek(1).split(','));
+        to_strings(addresses.filter_map(|it| it.rsplit(':').next()))
     }
 
     /// Returns `true` if any rule, format or port offset may differ between the ports of a range.

@@ -64,6 +64,14 @@ impl AclContext<'_> {
             "int" if !test.is_presence_test() => {
                 test.matches_number(argument.parse().ok()?).map(constant)
             }
+            // HAProxy reads the port in the PROXY header. One that nothing binds shows that the
+            // load balancer maps ports.
+            "dst_port"
+                if bind.accepts_proxy_protocol
+                    && !test.values.iter().all(|it| bind.bound_ports.contains(it)) =>
+            {
+                None
+            }
             "dst_port" => test.matches_number(bind.port.parse().ok()?).map(constant),
             "dst" if !bind.accepts_proxy_protocol && ["", "ip"].contains(&test.method.as_str()) => {
                 let local = parse_ip_range(&bind.host)?;

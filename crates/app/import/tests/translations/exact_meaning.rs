@@ -115,3 +115,12 @@ fn haproxy_rewrite_of_the_query_is_reported() {
     haproxy("http-request set-uri /new?x=1").is_closed_by(4);
     haproxy("http-request set-pathq /new").line(4, LineOutcome::Close);
 }
+
+#[test]
+fn haproxy_port_of_a_load_balancer_fails_closed() {
+    let rule = |port: u16| {
+        haproxy(&format!("bind :81 accept-proxy\n http-request deny if {{ dst_port {port} }}"))
+    };
+    rule(8443).is_closed_by(5);
+    rule(80).denies_nothing();
+}
