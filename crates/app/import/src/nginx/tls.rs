@@ -76,9 +76,10 @@ impl Reader<'_> {
             _ => None,
         };
         self.report.mark_equivalent(&line.span, &["tls.options.*.clientAuth"]);
-        let files: Vec<String> = scope
-            .get_all(&["ssl_client_certificate", "ssl_trusted_certificate"])
-            .iter()
+        // Each of the two is inherited on its own.
+        let files: Vec<String> = ["ssl_client_certificate", "ssl_trusted_certificate"]
+            .into_iter()
+            .filter_map(|name| scope.get(name))
             .map(|it| self.resolve_path(it.word(1)))
             .collect();
         let client_auth_type = kind.unwrap_or_default().to_owned();

@@ -124,3 +124,10 @@ fn haproxy_port_of_a_load_balancer_fails_closed() {
     rule(8443).is_closed_by(5);
     rule(80).denies_nothing();
 }
+
+#[test]
+fn nginx_client_ca_is_inherited_beside_a_trusted_certificate() {
+    let text = "http { ssl_client_certificate /ca;\nserver { listen 443 ssl; ssl_certificate /c; \
+        ssl_trusted_certificate /chain; ssl_verify_client on; return 204; } }\n";
+    translated("/nginx.conf", text).mentions("caFiles: [/ca, /chain]");
+}
