@@ -134,6 +134,10 @@ pub(crate) fn translate(
     for directive in directives.iter().filter(|it| it.name() == "http") {
         reader.translate_http(directive.children());
     }
+    // This replaces all certificates so far with their copies.
+    if is_simple {
+        reader.finish_simple();
+    }
     // Streams come last, so that the default certificate is a website's if there is one.
     for directive in directives.iter().filter(|it| it.name() == "stream") {
         reader.translate_stream(directive.children());
@@ -142,9 +146,6 @@ pub(crate) fn translate(
         reader.report.add_hint(
             "nginx-proxy generates this file from containers; Ferrovia reads container labels directly, see docs/docker.md",
         );
-    }
-    if is_simple {
-        reader.finish_simple();
     }
     reader.report_remaining_lines(&directives);
     invalid_bytes.report(&mut reader.report);

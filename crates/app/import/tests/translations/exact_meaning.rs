@@ -131,3 +131,10 @@ fn nginx_client_ca_is_inherited_beside_a_trusted_certificate() {
         ssl_trusted_certificate /chain; ssl_verify_client on; return 204; } }\n";
     translated("/nginx.conf", text).mentions("caFiles: [/ca, /chain]");
 }
+
+#[test]
+fn simple_import_keeps_the_certificate_of_a_stream() {
+    let text = "stream {\nserver { listen 853 ssl; ssl_certificate /c; proxy_pass b:53; } }\n";
+    let translation = Translation::simple("/nginx.conf", &[("/nginx.conf", text)]);
+    translation.expect("a translation").mentions("certFile: /c");
+}
