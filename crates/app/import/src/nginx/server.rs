@@ -198,6 +198,10 @@ impl Reader<'_> {
         for line in block.children().iter().filter(|it| it.name() == "server_name") {
             self.report.mark_equivalent(&line.span, &["http.routers.*.rule"]);
             for text in line.arguments() {
+                if text.eq_ignore_ascii_case("$hostname") {
+                    let reason = "requests for the machine's hostname reach another server";
+                    self.report.mark_broken(&line.span, reason, "write the name, and import again");
+                }
                 let found = ServerName::parse(text, number);
                 // `build_deny_server` handles the others.
                 names.extend(found.into_iter().filter(|name| name.condition().is_some()));

@@ -15,7 +15,7 @@ use crate::nginx::listen::{UNMATCHABLE_RANGE, WildcardPorts, parse_host_and_port
 use crate::nginx::regex_syntax::{to_go_regex, wildcard_to_regex};
 use crate::nginx::server_group::inherit_resolver;
 use crate::nginx::server_name_precedence::{NameRank, ServerName};
-use crate::nginx::upstream::parse_duration;
+use crate::nginx::upstream::{UNIX_SOCKET_PREFIX, parse_duration};
 use crate::source_files::SourceSpan;
 use crate::typed_config::to_strings;
 use crate::yaml::YamlValue;
@@ -235,6 +235,10 @@ impl Reader<'_> {
                 TcpServersLoadBalancer { servers: vec![server], ..Default::default() }
             }
         };
+        if balancer.servers.iter().any(|it| it.address.starts_with(UNIX_SOCKET_PREFIX)) {
+            let reason = "the server is skipped: TCP services do not support Unix sockets";
+            self.report.mark_broken(span, reason, "give the server a TCP address and port");
+        }
         balancer.servers.iter_mut().for_each(|it| it.tls = transport.tls.is_some());
         let idle = scope.get("proxy_timeout").and_then(|line| {
             self.report.mark_equivalent(&line.span, &["tcp.services.*.loadBalancer.idleTimeout"]);

@@ -138,3 +138,14 @@ fn simple_import_keeps_the_certificate_of_a_stream() {
     let translation = Translation::simple("/nginx.conf", &[("/nginx.conf", text)]);
     translation.expect("a translation").mentions("certFile: /c");
 }
+
+#[test]
+fn nginx_forms_without_an_equivalent_are_reported() {
+    for text in [
+        "stream { server { listen 53;\nproxy_pass unix:/run/b.sock;\n} }\n",
+        "http { server { return 204;\nserver_name $hostname;\n} }\n",
+        "http { server {\nroot html;\n} }\n",
+    ] {
+        translated("/nginx.conf", text).line(2, LineOutcome::Missing);
+    }
+}

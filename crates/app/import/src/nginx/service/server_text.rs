@@ -46,12 +46,18 @@ impl Reader<'_> {
         inherited
     }
 
-    fn make_absolute(&self, line: &mut Directive) {
+    fn make_absolute(&mut self, line: &mut Directive) {
         if let [name, path] = &mut line.words[..]
             && is_listed("root alias", &name.text)
             && !path.text.starts_with(['/', '$'])
             && let Ok(absolute) = std::path::absolute(self.resolve_path(&path.text))
         {
+            // nginx resolves it against its prefix, which depends on the build.
+            if !self.files.borrow().is_directory(&self.resolve_path(&path.text)) {
+                let reason = format!("the relative path is taken as {}", absolute.display());
+                let hint = "if nginx -V shows another prefix, write an absolute path";
+                self.report.mark_missing(&line.span, &reason, hint);
+            }
             path.text = absolute.display().to_string();
         }
     }
