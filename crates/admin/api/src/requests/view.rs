@@ -294,7 +294,7 @@ impl<K> TopListView<K> {
 }
 
 pub(super) fn redacted_server_url(url: &str) -> String {
-    redact_url(url).split(['?', '#']).next().unwrap_or_default().to_owned()
+    redact_url(url).into_owned()
 }
 
 fn millis(duration: Duration) -> f64 {
