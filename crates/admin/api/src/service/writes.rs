@@ -88,7 +88,9 @@ impl ApiService {
         let task = self.runtime.spawn(async move {
             let response = action.run().await?;
             let (user, status) = (&*action.caller.name, response.status.as_u16());
-            tracing::info!(user, path = action.path, status, "API action");
+            let route = resolve_route(&action.state.static_configuration, &action.path);
+            let path = logged_path(&action.path, route.as_ref());
+            tracing::info!(user, path, status, "API action");
             Ok(response)
         });
         task.await.unwrap_or_else(|_| Err(unavailable_response()))
@@ -252,6 +254,16 @@ impl Action {
     }
 }
 
+/// Returns the path of an action, without the credentials of a server URL in it.
+fn logged_path(path: &str, route: Option<&ApiRoute<'_>>) -> String {
+    let Some(ApiRoute::Server(_, url)) = route else { return path.to_owned() };
+    let redacted = telemetry::redact_url(url);
+    match path.trim_end_matches('/').rsplit_once('/') {
+        Some((servers, _)) if redacted != *url => format!("{servers}/{redacted}"),
+        _ => path.to_owned(),
+    }
+}
+
 fn stored_response(result: Result<(), SettingsError>) -> ApiResponse {
     match result {
         Ok(()) => ApiResponse::json(&serde_json::Map::new()),
@@ -266,4 +278,20 @@ fn stored_response(result: Result<(), SettingsError>) -> ApiResponse {
 
 fn unavailable_response() -> ApiResponse {
     ApiResponse::empty(StatusCode::SERVICE_UNAVAILABLE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logged_path_omits_credentials_of_a_server_url() {
+        let check = |encoded: &str, url: &str, expected: &str| {
+            let route = ApiRoute::Server("s@file".into(), url.into());
+            let logged = logged_path(&format!("/servers/{encoded}"), Some(&route));
+            assert_eq!(logged, format!("/servers/{expected}"));
+        };
+        check("http%3A%2F%2Fme%3Apass%40a", "http://me:pass@a", "http://a");
+        check("http%3A%2F%2Fa", "http://a", "http%3A%2F%2Fa");
+    }
 }
