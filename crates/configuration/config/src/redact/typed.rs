@@ -10,7 +10,9 @@ use std::sync::LazyLock;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::untyped::{HASH_PREFIXES, MASK, is_private_content, is_secret_header, mask_credentials};
+use super::untyped::{
+    MASK, has_password_hash, is_private_content, is_secret_header, mask_credentials,
+};
 use crate::decode::option_tree::{OptionKind, OptionTree};
 use crate::decode::schema::list_options;
 use crate::secret_resource_refs::StringOptionKind;
@@ -136,7 +138,7 @@ impl<'a> SchemaPosition<'a> {
             }
             StringOptionKind::FileOrContent => is_private_content(text),
             StringOptionKind::Free => {
-                HASH_PREFIXES.iter().any(|hash| text.contains(hash))
+                has_password_hash(text)
                     || text.contains("-----BEGIN") && is_private_content(text)
                     || self.options.is_none() && assigns_secret(text)
             }

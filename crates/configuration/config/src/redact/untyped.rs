@@ -23,7 +23,7 @@ pub fn redact_lines(text: &str) -> String {
 pub fn redact_line<'a>(parents: impl Iterator<Item = &'a str>, line: &str) -> String {
     let content = line.trim_start();
     let (margin, _) = line.split_at(line.len() - content.len());
-    let has_marker = HASH_PREFIXES.iter().chain(&["-----BEGIN"]).any(|it| content.contains(it));
+    let has_marker = has_password_hash(content) || content.contains("-----BEGIN");
     if has_marker || looks_like_pem_body(content) || parents.take(PARENTS_MAX).any(has_secret_key) {
         return format!("{margin}{MASK}");
     }
@@ -36,6 +36,19 @@ pub fn redact_line<'a>(parents: impl Iterator<Item = &'a str>, line: &str) -> St
         }
     }
     mask_credentials(line).unwrap_or_else(|| line.to_owned())
+}
+
+/// Returns `true` if `text` contains the hash of a password.
+pub(super) fn has_password_hash(text: &str) -> bool {
+    // The prefix alone does not tell, because a replacement such as `$1$2` has it too.
+    let is_crypt_hash = |word: &str| {
+        let checksum = word.rsplit('$').next().unwrap_or_default();
+        CRYPT_FORMATS
+            .iter()
+            .any(|(prefix, length)| checksum.len() == *length && word.contains(prefix))
+    };
+    let mut words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"$./=".contains(it));
+    HASH_PREFIXES.iter().any(|prefix| text.contains(prefix)) || words.any(is_crypt_hash)
 }
 
 /// Returns `false` only for file names, certificates and public keys.
@@ -159,7 +172,9 @@ fn mask_secret_parameters(line: &str) -> String {
 
 pub const MASK: &str = "***";
 /// Prefixes of `htpasswd` hashes.
-pub(super) const HASH_PREFIXES: [&str; 5] = ["$2a$", "$2b$", "$2y$", "$apr1$", "{SHA}"];
+const HASH_PREFIXES: [&str; 6] = ["$2a$", "$2b$", "$2x$", "$2y$", "$apr1$", "{SHA}"];
+/// Prefixes of MD5, SHA-256 and SHA-512 `crypt` hashes, with the lengths of their checksums.
+const CRYPT_FORMATS: [(&str, usize); 3] = [("$1$", 22), ("$5$", 43), ("$6$", 86)];
 /// The maximum nesting depth of a file.
 const PARENTS_MAX: usize = 100;
 const PUBLIC_PEM_LABELS: [&str; 4] = ["CERTIFICATE", "PUBLIC KEY", "RSA PUBLIC KEY", "X509 CRL"];
@@ -208,5 +223,13 @@ mod tests {
         {
             check(&format!("http:\n  routers:\n{line}"), line);
         }
+    }
+
+    #[test]
+    fn crypt_hashes_are_redacted_but_replacements_are_not() {
+        for (prefix, length) in [("$1$", 22), ("$5$rounds=9000$", 43), ("$6$", 86)] {
+            check(&format!("# bob:{prefix}salt${}", ".".repeat(length)), "***");
+        }
+        check("replacement: /$1$2/index.html", "replacement: /$1$2/index.html");
     }
 }
