@@ -200,14 +200,22 @@ fn first_key(name: &str) -> &str {
 /// Returns `true` if Traefik accepts an option only in files and key-value stores.
 fn is_file_only(name: &str) -> bool {
     let name = name.to_lowercase();
-    let keys: Vec<&str> = name.split(['.', '[']).collect();
-    match keys[..] {
+    // A `[` may start an index, or be part of an object's name.
+    let with_indices = Vec::from_iter(name.split(['.', '[']));
+    let without_indices =
+        Vec::from_iter(name.split('.').map(|key| key.split('[').next().unwrap_or(key)));
+    is_file_only_path(&with_indices) || is_file_only_path(&without_indices)
+}
+
+fn is_file_only_path(keys: &[&str]) -> bool {
+    match *keys {
         ["http" | "tcp", "serverstransports", ..] => true,
         ["http", "routers", _, "parentrefs", ..] => true,
         ["http" | "tcp" | "udp", "services", _, "weighted", ..] => true,
         ["http", "services", _, "failover" | "highestrandomweight" | "mirroring", ..] => true,
         // Otherwise any user who can start a container could publish the proxy's directories.
         ["http", "services", _, "files" | "nginx", ..] => true,
+        ["http", "middlewares", _, "statiq", ..] => true,
         ["http", "services", _, "loadbalancer", "accelredirect", ..] => true,
         ["tcp" | "udp", "services", _, "loadbalancer", "server", "address"] => true,
         ["tls", "stores", "default", "defaultgeneratedcert", ..] => false,

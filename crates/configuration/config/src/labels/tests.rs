@@ -401,3 +401,12 @@ fn no_label_names_a_unix_socket() {
         check_findings(&[&label], &[&finding], &[(ConfigObjectKind::Service, "s")]);
     }
 }
+
+#[test]
+fn no_label_publishes_a_directory() {
+    for key in ["middlewares.m.statiq", "middlewares.m[x.statiq", "services.s[x.files"] {
+        let finding =
+            format!("warning: http.{key}.root: is not supported in labels and is ignored");
+        check_findings(&[&format!("traefik.http.{key}.root=/etc")], &[&finding], &[]);
+    }
+}
