@@ -34,7 +34,7 @@ impl PluginSection {
     /// Traefik drops them silently.
     ///
     /// # Errors
-    /// Fails if an option has an invalid value.
+    /// Fails if an option has an invalid value, or is a misspelled restriction.
     pub(crate) fn decode<T: DeserializeOwned>(
         &mut self,
     ) -> Result<Option<Arc<T>>, MiddlewareDiagnostic> {
@@ -47,6 +47,7 @@ impl PluginSection {
                 hint: found.hint,
             };
             match finding.code {
+                "unknown-key" if is_misspelled_restriction(&finding) => return Err(finding),
                 "unknown-key" | "duplicate-key" | "empty-key" => self.findings.push(finding),
                 _ => return Err(finding),
             }
@@ -195,6 +196,32 @@ impl PluginSection {
         }
     }
 }
+
+/// Returns `true` if the suggestion for an unknown option is one that limits who may log in.
+fn is_misspelled_restriction(finding: &MiddlewareDiagnostic) -> bool {
+    let suggestion = finding.hint.as_deref().and_then(|hint| hint.split('"').nth(1));
+    suggestion.is_some_and(|name| RESTRICTIONS.iter().any(|it| it.eq_ignore_ascii_case(name)))
+}
+
+/// Options of login plugins that admit more users when they are absent.
+const RESTRICTIONS: [&str; 16] = [
+    "allOf",
+    "allowedGroups",
+    "allowedRolesAndGroups",
+    "allowedUserDomains",
+    "allowedUsers",
+    "anyOf",
+    "assertClaims",
+    "aud",
+    "audience",
+    "authorization",
+    "claims",
+    "enforcedHeaders",
+    "iss",
+    "payloadFields",
+    "require",
+    "searchFilter",
+];
 
 fn remove_empty(node: &mut ConfigTreeNode) {
     match &mut node.value {

@@ -420,6 +420,18 @@ mod tests {
     }
 
     #[test]
+    fn misspelled_restriction_rejects_a_login_plugin() {
+        let read_with = |option: &str| {
+            let section = format!(r#"{{"secret": "s", "{option}": {{"group": "admin"}}}}"#);
+            read("github.com/agilezebra/jwt-middleware", &section)
+        };
+        assert!(read_with("require").is_ok());
+        assert!(read_with("somethingNew").is_ok());
+        let error = read_with("required").expect_err("any token would pass");
+        assert!(error.contains(r#"did you mean "require"?"#), "{error}");
+    }
+
+    #[test]
     fn invalid_value_rejects_plugin_section() {
         let section = r#"{"rewrites": [{"header": {"a": "b"}}]}"#;
         let wrong = read("github.com/XciD/traefik-plugin-rewrite-headers", section);
