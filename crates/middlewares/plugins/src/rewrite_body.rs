@@ -12,7 +12,7 @@ use exchange::{
     AsyncMiddleware, Body, BufferOutcome, CachedEtags, EtagSuffix, Exchange, LocalFuture,
     MiddlewareFlow, Preview, RangeGuard, Response, StageState, ready,
 };
-use flate2::read::{GzDecoder, ZlibDecoder};
+use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, LAST_MODIFIED,
@@ -204,7 +204,7 @@ impl Changes {
         let mut decoded = Vec::new();
         let body: &[u8] = match encoding {
             Encoding::None => body,
-            Encoding::Gzip => read_limited(GzDecoder::new(&**body), &mut decoded)?,
+            Encoding::Gzip => read_limited(MultiGzDecoder::new(&**body), &mut decoded)?,
             Encoding::Deflate => read_limited(ZlibDecoder::new(&**body), &mut decoded)?,
         };
         let (text, is_utf8) = match std::str::from_utf8(body) {
@@ -344,5 +344,14 @@ mod tests {
         let gzip = gzip.finish().expect("memory").into();
         assert_eq!(changes.apply(&gzip, Encoding::Gzip).as_deref(), Some(&b"d"[..]));
         assert_eq!(changes.apply(&gzip, Encoding::Deflate), None);
+    }
+
+    #[test]
+    fn all_members_of_a_gzip_body_are_rewritten() {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+        gzip.write_all(b"ac").expect("memory");
+        let members = gzip.finish().expect("memory").repeat(2).into();
+        let changed = rewrites(&[("a", "b")]).apply(&members, Encoding::Gzip);
+        assert_eq!(changed.as_deref(), Some(&b"bcbc"[..]));
     }
 }
