@@ -134,7 +134,7 @@ impl BodyFraming {
             }
             match ready!(socket.poll_fill(context, ReadSize::Large)) {
                 Ok(count) if count > 0 => {}
-                end if self.is_ended_by(&end) => {
+                end if self.is_ended_by(&end, socket) => {
                     *self = Self::Done;
                     return Poll::Ready(None);
                 }
@@ -144,13 +144,54 @@ impl BodyFraming {
     }
 
     /// Returns `true` if this end of the connection completes the body.
-    fn is_ended_by(&self, end: &io::Result<usize>) -> bool {
+    fn is_ended_by(&self, end: &io::Result<usize>, socket: &BufferedSocket) -> bool {
         let Self::UntilClose { allows_missing_close_notify } = self else { return false };
         match end {
-            Ok(_) => true,
+            // With TLS, this is `close_notify`.
+            Ok(_) => !socket.was_aborted() || !socket.stream.is_cleartext(),
             Err(error) => {
-                *allows_missing_close_notify && error.kind() == io::ErrorKind::UnexpectedEof
+                *allows_missing_close_notify
+                    && !socket.was_aborted()
+                    && error.kind() == io::ErrorKind::UnexpectedEof
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::net::Socket;
+
+    #[tokio::test]
+    async fn reset_that_a_write_has_seen_cuts_a_close_delimited_body() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let stream = TcpStream::connect(listener.local_addr()?).await?;
+        let (server, _) = listener.accept().await?;
+        let mut socket = BufferedSocket::new(Socket::Plain(stream), BytesMut::new());
+        socket.write_buffer.extend_from_slice(b"upload");
+        poll_fn(|context| socket.poll_drain(context)).await?;
+
+        // Closing with unread data sends a reset.
+        server.peek(&mut [0]).await?;
+        drop(server);
+        loop {
+            socket.write_buffer.extend_from_slice(b"upload");
+            if poll_fn(|context| socket.poll_drain(context)).await.is_err() {
+                break;
+            }
+        }
+
+        let mut framing = BodyFraming::UntilClose { allows_missing_close_notify: false };
+        let end = poll_fn(|context| framing.poll_frame(&mut socket, context)).await;
+        assert!(matches!(end, Some(Err(BodyError::Cut))), "{end:?}");
+
+        socket.expects_reset = true;
+        assert!(framing.is_ended_by(&Ok(0), &socket));
+        Ok(())
     }
 }

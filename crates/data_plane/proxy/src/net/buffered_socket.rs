@@ -46,6 +46,10 @@ pub(crate) struct BufferedSocket {
     chunk_suffix: &'static [u8],
     /// EOF or an error was seen.
     pub(crate) is_read_closed: bool,
+    /// A write got the error of a reset. The kernel reports it once, so reads now see a plain EOF.
+    was_reset: bool,
+    /// The peer has rejected a request, and may close without reading its body.
+    pub(crate) expects_reset: bool,
     /// The peer is probably sending events, rather than a document.
     pub(crate) was_body_read_short: bool,
     needs_flush: bool,
@@ -78,6 +82,8 @@ impl BufferedSocket {
             large_chunk: Bytes::new(),
             chunk_suffix: b"",
             is_read_closed: false,
+            was_reset: false,
+            expects_reset: false,
             was_body_read_short: false,
             needs_flush: false,
             is_shrunk: true,
@@ -386,8 +392,21 @@ impl BufferedSocket {
         if drained.is_pending() {
             self.chunk_sizer.record_blocked(Instant::now);
             self.stream.set_chunk_size(CHUNK_DEFAULT);
+        } else if let Poll::Ready(Err(error)) = &drained {
+            self.record_write_error(error);
         }
         drained
+    }
+
+    /// Returns `true` if a write has seen a reset that an EOF must not hide.
+    pub(crate) fn was_aborted(&self) -> bool {
+        self.was_reset && !self.expects_reset
+    }
+
+    /// Remembers a reset for later reads.
+    #[cold]
+    pub(crate) fn record_write_error(&mut self, error: &io::Error) {
+        self.was_reset |= error.kind() == io::ErrorKind::ConnectionReset;
     }
 
     #[inline(never)]

@@ -57,6 +57,7 @@ pub(super) fn build_response(
     lease.keeps_alive.set(keep_alive && !is_withheld);
     let (framing, read_length) = {
         let mut socket = lease.connection.socket.borrow_mut();
+        socket.expects_reset = !response.status.is_success();
         let framing = lease
             .connection
             .protocol

@@ -171,9 +171,13 @@ impl BodyUpload {
         context: &mut Context<'_>,
     ) -> Option<Poll<Result<(), UploadError>>> {
         if let Some(pipe) = &mut self.pipe {
-            match pipe.poll_drain(context, &socket.borrow().stream) {
+            let drained = pipe.poll_drain(context, &socket.borrow().stream);
+            match drained {
                 Poll::Ready(Ok(())) => {}
-                Poll::Ready(Err(_)) => return Some(Poll::Ready(Err(UploadError::Upstream))),
+                Poll::Ready(Err(error)) => {
+                    socket.borrow_mut().record_write_error(&error);
+                    return Some(Poll::Ready(Err(UploadError::Upstream)));
+                }
                 Poll::Pending => return Some(Poll::Pending),
             }
         }
