@@ -85,7 +85,7 @@ impl Ingress {
             || secret(self) == secret(other) && self.requires_certificate() && !narrows
     }
 
-    fn requires_certificate(&self) -> bool {
+    pub(super) fn requires_certificate(&self) -> bool {
         let verify = self.object.nginx_annotation("auth-tls-verify-client");
         !matches!(verify, Some("off" | "optional" | "optional_no_ca"))
     }

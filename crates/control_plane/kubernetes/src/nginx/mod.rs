@@ -319,6 +319,11 @@ impl NginxTranslator<'_> {
         if ingress.is_rejected {
             return self.close_default_backend(ingress, output);
         }
+        if ingress.asks_for_certificate() && ingress.requires_certificate() {
+            let problem = "auth-tls-secret needs a rule, so the default backend returns 404";
+            output.warn("invalid-router", problem.to_owned(), "add a rule with a host", place);
+            return self.close_default_backend(ingress, output);
+        }
         let Some(backend) = backend.and_then(|backend| backend.service.as_ref()) else {
             let problem = "resource backends are not supported; use a service backend".to_owned();
             output.warn("invalid-router", problem, "", place);

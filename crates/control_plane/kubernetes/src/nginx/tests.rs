@@ -290,6 +290,23 @@ fn missing_auth_tls_secret_leaves_the_acme_challenge_open_over_plain_http() {
 }
 
 #[test]
+fn default_backend_without_rules_fails_closed_if_it_requires_a_certificate() {
+    for (verify, expected) in [("on", FAIL_CLOSED_SERVICE), ("off", DEFAULT_BACKEND)] {
+        let mut rig = Rig::new(Settings::default());
+        let mut ingress = json!({"spec": {
+            "ingressClassName": "nginx",
+            "defaultBackend": {"service": {"name": "web", "port": {"number": 80}}},
+        }});
+        for (name, value) in [("auth-tls-secret", "shop/ca"), ("auth-tls-verify-client", verify)] {
+            let name = format!("{}{name}", annotations::PREFIX);
+            ingress["metadata"]["annotations"][name] = value.into();
+        }
+        rig.set(Kind::Ingress, "site", ingress);
+        assert_eq!(rig.read().0.routers["default-backend-tls"].service, expected);
+    }
+}
+
+#[test]
 fn missing_auth_tls_secret_fails_whole_host_closed() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"auth-tls-secret": "shop/gone"}), "a.test", &[("/admin", "Prefix")]);
