@@ -14,8 +14,10 @@ pub(super) struct IncludeExpander<'a> {
     pub(super) parse_errors: &'a mut Vec<ParseError>,
     /// The base directory for relative paths: that of the main file.
     pub(super) base_dir: &'a str,
-    /// The remaining number of files, which bounds include cycles.
+    /// The remaining number of files, which bounds repeated includes.
     pub(super) remaining_files: usize,
+    /// The chain of included files that leads to the current one.
+    pub(super) open_files: Vec<String>,
 }
 
 impl IncludeExpander<'_> {
@@ -50,13 +52,16 @@ impl IncludeExpander<'_> {
                 false => vec![path],
             };
             for path in paths {
-                if self.remaining_files == 0 {
+                if self.remaining_files == 0 || self.open_files.contains(&path) {
                     self.parse_errors
                         .push(ParseError::with_span(span, "include cycle or too many includes"));
                     return expanded;
                 }
                 self.remaining_files -= 1;
-                match self.load_file(&path) {
+                self.open_files.push(path.clone());
+                let loaded = self.load_file(&path);
+                self.open_files.pop();
+                match loaded {
                     Ok(directives) => expanded.extend(directives),
                     Err(problem) => match self.builtin_include(&path, &directive) {
                         Some(directives) => expanded.extend(directives),

@@ -92,6 +92,7 @@ pub(crate) fn translate(
         parse_errors: &mut parse_errors,
         base_dir: base,
         remaining_files: INCLUDED_FILES_MAX,
+        open_files: Vec::new(),
     };
     let mut directives = includes.load_file(main_file).unwrap_or_else(|message| {
         parse_errors.push(ParseError { span: None, message });

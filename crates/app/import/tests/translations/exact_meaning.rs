@@ -149,3 +149,10 @@ fn nginx_forms_without_an_equivalent_are_reported() {
         translated("/nginx.conf", text).line(2, LineOutcome::Missing);
     }
 }
+
+#[test]
+fn nginx_include_cycle_is_refused() {
+    let main = ("/nginx.conf", "events {}\nhttp { include /conf.d/*.conf; }\n");
+    let site = ("/conf.d/a.conf", "server { listen 80; include /conf.d/*.conf; }\n");
+    crate::check_refused("/nginx.conf", &[main, site], "/conf.d/a.conf:1:21: include cycle");
+}
