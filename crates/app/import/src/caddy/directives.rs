@@ -34,6 +34,12 @@ pub(super) struct BlockContext {
 }
 
 impl BlockContext {
+    fn selects_root_by_path(&self) -> bool {
+        self.roots
+            .iter()
+            .any(|(matcher, _)| matcher.has_matcher(&["Path", "PathPrefix", "PathRegexp"]))
+    }
+
     /// Adapts the matchers of `root`, which saw the path before `prefix` was stripped.
     fn restore_prefix_for_roots(&mut self, prefix: &str) {
         let restore = PathRewrite::Swapped { from: String::new(), to: prefix.to_owned() };
@@ -106,6 +112,10 @@ impl Reader<'_> {
                 context.captures = None;
             }
             let items = self.translate_directive(line, &matched, &own, matchers).into_iter();
+            if is_listed("rewrite uri", line.name()) && context.selects_root_by_path() {
+                let reason = "the matchers of root see the rewritten path, not the requested one";
+                self.report.mark_missing(&line.span, reason, "check which root serves the files");
+            }
             let items = items
                 .filter_map(|item| self.resolve_unknown_condition(line, item, &unknown, &context));
             routes.add(line.name(), &matched.condition, items.collect());

@@ -156,3 +156,9 @@ fn nginx_include_cycle_is_refused() {
     let site = ("/conf.d/a.conf", "server { listen 80; include /conf.d/*.conf; }\n");
     crate::check_refused("/nginx.conf", &[main, site], "/conf.d/a.conf:1:21: include cycle");
 }
+
+#[test]
+fn caddy_rewrite_that_can_select_another_root_is_reported() {
+    caddy("uri strip_prefix /docs\n root /docs/* /a\n root * /b\n file_server")
+        .line(2, LineOutcome::Missing);
+}
