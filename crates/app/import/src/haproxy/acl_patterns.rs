@@ -45,6 +45,13 @@ pub(super) fn host_condition(
 pub(super) fn path_condition(value: &str, test: &AclComparison) -> Option<Condition> {
     if value.contains('%') {
         let raw = test.to_regex(value)?;
+        // A pattern such as `%[0-9A-F]` looks for any escape, which rules may see decoded.
+        if ESCAPES.replace_all(&raw, "").contains('%') {
+            let is_decoded = Condition::from_matcher("PathRegexp", DECODED_CHARACTER);
+            let uncertain = is_decoded.and(&Condition::Unknown(UnknownCondition::Other));
+            let certain = Condition::from_matcher("PathRegexp", raw).and(&is_decoded.negate());
+            return Some(Condition::any([certain, uncertain]));
+        }
         let decoded = decode_escapes(&raw, |byte| RESERVED.contains(char::from(byte)));
         if decoded != raw {
             return Some(Condition::from_matcher("PathRegexp", decoded));
@@ -76,8 +83,6 @@ pub(super) fn query_regexp_condition(name: &str, pattern: &str) -> Condition {
 /// Converts a regex for raw text to one for the text that rules see, which `keeps` only some
 /// escapes. Those of unreserved characters stay too: a rule against `%2e` must not match every dot.
 fn decode_escapes(pattern: &str, keeps: fn(u8) -> bool) -> String {
-    static ESCAPES: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new("(%[0-9A-Fa-f]{2})+").expect("the regex is valid"));
     let stays = |byte: u8| keeps(byte) || byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     let literal = |c: char| match c.is_ascii_control() {
         true => format!(r"\x{:02x}", u32::from(c)),
@@ -193,5 +198,9 @@ pub(super) fn raw_host_condition(value: &str, test: &AclComparison) -> Option<Co
     }
 }
 
+static ESCAPES: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("(%[0-9A-Fa-f]{2})+").expect("the regex is valid"));
+/// Matches a character that clients send as an escape, and rules see decoded.
+const DECODED_CHARACTER: &str = r"[^A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=%-]";
 /// The characters whose escapes rules see in a path.
 const RESERVED: &str = ":/?#[]@!$&'()*+,;=%";

@@ -162,3 +162,10 @@ fn caddy_rewrite_that_can_select_another_root_is_reported() {
     caddy("uri strip_prefix /docs\n root /docs/* /a\n root * /b\n file_server")
         .line(2, LineOutcome::Missing);
 }
+
+#[test]
+fn haproxy_pattern_for_any_escape_fails_closed_on_decoded_paths() {
+    haproxy("http-request deny if { path_reg %[0-9A-F]{2} }")
+        .mentions("[^A-Za-z0-9._~")
+        .mentions("service: b");
+}
