@@ -97,6 +97,12 @@ impl CertificateManager {
         scan: &mut ScanResult,
     ) {
         scan.diagnostics.extend(resolver.storage.diagnostics());
+        // Stored certificates are served even if none can be ordered.
+        if resolver.storage.files().is_some() {
+            let requests = required_domains::unvalidated(&state.runtime, |it| it == resolver.name);
+            let names = required_domains::names_to_load(requests, &resolver.settings);
+            resolver.storage.set_loaded_domains(names);
+        }
         let solver = match &resolver.solver {
             Ok(solver) => solver,
             Err(problem) => {
@@ -117,7 +123,6 @@ impl CertificateManager {
             }
         }
         let listed = || wanted.iter().flat_map(|wanted| wanted.names.iter().cloned());
-        resolver.storage.set_loaded_domains(listed());
         let mut own = resolver.storage.certificates(&resolver.name);
         if let Some(issuer) = &resolver.on_demand_issuer {
             let (demanded, renewed) = issuer.pending_orders(listed().collect());

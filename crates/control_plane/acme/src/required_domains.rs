@@ -27,10 +27,7 @@ pub(crate) fn for_resolver(
     let has_dns = settings.dns_challenge.is_some();
     let wanted = unvalidated(runtime, |it| it == resolver).into_iter().filter_map(|request| {
         let RequestedDomains { mut names, requester: by } = request;
-        if settings.on_demand.is_some() && !has_dns {
-            // With on-demand TLS, each subdomain gets a certificate at its first handshake.
-            names.retain(|name| !name.starts_with("*."));
-        }
+        names.retain(|name| !is_on_demand_wildcard(name, settings));
         let faulty =
             names.iter().find_map(|name| rejection_reason(name, has_dns).map(|it| (name, it)));
         match faulty {
@@ -42,6 +39,20 @@ pub(crate) fn for_resolver(
         }
     });
     wanted.collect()
+}
+
+/// Returns the names whose stored certificates are served, including those of rejected requests.
+pub(crate) fn names_to_load(
+    requests: Vec<RequestedDomains>,
+    settings: &Acme,
+) -> impl Iterator<Item = String> {
+    let names = requests.into_iter().flat_map(|request| request.names);
+    names.filter(move |name| is_valid_name(name) && !is_on_demand_wildcard(name, settings))
+}
+
+/// With on-demand TLS, each subdomain gets a certificate at its first handshake.
+fn is_on_demand_wildcard(name: &str, settings: &Acme) -> bool {
+    name.starts_with("*.") && settings.on_demand.is_some() && settings.dns_challenge.is_none()
 }
 
 /// Returns the normalized domains that routers request from some resolvers of any kind.
@@ -150,6 +161,14 @@ mod tests {
         check(&["x.a.org", "a.org *.a.org"], &[], &["a.org *.a.org"]);
         check(&["x.bad.org", "*.bad.org"], &[], &["*.bad.org", "x.bad.org"]);
         check(&["x.a.org"], &["*.a.org"], &[]);
+    }
+
+    #[test]
+    fn name_that_cannot_be_ordered_does_not_unload_the_others() {
+        let names = texts("a.org *.b.org c..org");
+        let requests = vec![RequestedDomains { names, requester: String::new() }];
+        let loaded: Vec<String> = names_to_load(requests, &Acme::default()).collect();
+        assert_eq!(loaded, ["a.org", "*.b.org"]);
     }
 
     #[test]
