@@ -65,9 +65,12 @@ impl Provider for OcspProvider {
                 let now = SystemTime::now();
                 let mut next = now + SCAN_INTERVAL;
                 let mut diagnostics = Vec::new();
-                for (fingerprint, certificate) in &served {
+                for (fingerprint, copies) in &served {
+                    let Some(certificate) = copies.first() else { continue };
                     let entry = known.entry(fingerprint.clone()).or_default();
-                    certificate.set_ocsp_staple(entry.valid_staple(now));
+                    for copy in copies {
+                        copy.set_ocsp_staple(entry.valid_staple(now));
+                    }
                     diagnostics.extend(entry.diagnostic(certificate));
                     next = next.min(entry.expiry().filter(|end| *end > now).unwrap_or(next));
                     if entry.is_fetching {
@@ -108,13 +111,20 @@ impl Provider for OcspProvider {
     }
 }
 
-/// Returns the certificates that name an OCSP responder, without duplicates.
-fn certificates_with_responder(state: &ControlPlaneState) -> BTreeMap<String, Arc<Certificate>> {
+/// Returns the certificates that name an OCSP responder, by fingerprint. One that is configured
+/// twice, for example also as the default certificate, has two copies.
+fn certificates_with_responder(
+    state: &ControlPlaneState,
+) -> BTreeMap<String, Vec<Arc<Certificate>>> {
     let certificates = state.runtime.certificates.iter();
     let configured = certificates.flat_map(|certificates| certificates.iter_with_paths());
     let with_responder =
         configured.filter(|(certificate, _)| !certificate.ocsp_responders().is_empty());
-    with_responder.map(|(it, _)| (it.info().fingerprint.clone(), Arc::clone(it))).collect()
+    let mut copies: BTreeMap<String, Vec<Arc<Certificate>>> = BTreeMap::new();
+    for (it, _) in with_responder {
+        copies.entry(it.info().fingerprint.clone()).or_default().push(Arc::clone(it));
+    }
+    copies
 }
 
 /// An OCSP response, raw and parsed.
