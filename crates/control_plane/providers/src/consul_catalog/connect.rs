@@ -122,7 +122,7 @@ fn enable_tls(configuration: &mut Configuration, transport: &str) {
         let Some(balancer) = &mut Arc::make_mut(service).load_balancer else { continue };
         transport.clone_into(&mut balancer.servers_transport);
         for server in &mut balancer.servers {
-            if let Some(rest) = server.url.strip_prefix("http://") {
+            if let Some(("http" | "h2c", rest)) = util::url::split_scheme(&server.url) {
                 server.url = format!("https://{rest}");
             }
         }
@@ -131,5 +131,28 @@ fn enable_tls(configuration: &mut Configuration, transport: &str) {
         let Some(balancer) = &mut service.load_balancer else { continue };
         transport.clone_into(&mut balancer.servers_transport);
         balancer.servers.iter_mut().for_each(|server| server.tls = true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use config::dynamic::Service;
+
+    use super::*;
+
+    #[test]
+    fn every_scheme_switches_to_tls() {
+        for scheme in ["http", "h2c", "https"] {
+            let mut service = Service::default();
+            let servers = &mut service.load_balancer.get_or_insert_default().servers;
+            servers.resize_with(1, Default::default);
+            servers[0].url = format!("{scheme}://sidecar:1");
+            let mut configuration = Configuration::default();
+            configuration.http.services.insert("a".to_owned(), Arc::new(service));
+            enable_tls(&mut configuration, "mesh");
+            let service = configuration.http.services.values().next().expect("a service");
+            let balancer = service.load_balancer.as_ref().expect("a balancer");
+            assert_eq!(balancer.servers[0].url, "https://sidecar:1");
+        }
     }
 }
