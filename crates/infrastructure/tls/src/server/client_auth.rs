@@ -10,7 +10,9 @@ use rustls::crypto::{
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+};
 use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
 
@@ -49,8 +51,8 @@ pub(super) fn build_verifier(
             Err(Error::RevocationWithoutVerification(mode.to_owned()))
         }
         "NoClientCert" => Ok(WebPkiClientVerifier::no_client_auth()),
-        "RequestClientCert" => Ok(Arc::new(Verifier::accept_any(false))),
-        "RequireAnyClientCert" => Ok(Arc::new(Verifier::accept_any(true))),
+        "RequestClientCert" => Ok(Arc::new(Verifier::accept_any(false, ca_certificates))),
+        "RequireAnyClientCert" => Ok(Arc::new(Verifier::accept_any(true, ca_certificates))),
         "VerifyClientCertIfGiven" => verified(false, warnings),
         "RequireAndVerifyClientCert" => verified(true, warnings),
         unknown => Err(Error::ClientAuthType(unknown.to_owned())),
@@ -68,8 +70,11 @@ struct Verifier {
 }
 
 impl Verifier {
-    fn accept_any(is_mandatory: bool) -> Self {
-        Self { is_mandatory, trust_store: None, ca_subjects: Vec::new() }
+    /// Still names the CAs, as Go does: clients choose their certificate by them.
+    fn accept_any(is_mandatory: bool, ca_certificates: &[CertificateDer<'static>]) -> Self {
+        let mut store = RootCertStore::empty();
+        store.add_parsable_certificates(ca_certificates.iter().cloned());
+        Self { is_mandatory, trust_store: None, ca_subjects: store.subjects() }
     }
 }
 
@@ -152,4 +157,22 @@ fn is_parsable_by_webpki(certificate: &CertificateDer<'_>) -> bool {
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, CertificateError> {
     certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn modes_without_verification_name_the_authorities() {
+        let authority = rcgen::generate_simple_self_signed(["ca".to_owned()]).expect("a CA");
+        let authorities = [authority.cert.der().clone()];
+        for mode in ["RequestClientCert", "RequireAnyClientCert"] {
+            let settings =
+                ClientAuth { client_auth_type: mode.to_owned(), ..ClientAuth::default() };
+            let verifier =
+                build_verifier(&settings, &authorities, &Arc::default(), &mut Vec::new());
+            assert_eq!(verifier.expect(mode).root_hint_subjects().len(), 1, "{mode}");
+        }
+    }
 }
