@@ -204,8 +204,11 @@ impl StsClient {
                 request = request.header(name, value);
             }
         }
-        let response =
-            metadata_client(&self.endpoint)?.send(request.body("")?).await?.error_for_status()?;
+        // Unlike the metadata services, STS is on the internet.
+        let options =
+            HttpClientOptions { proxies: Some(crate::proxies_from_env()), ..metadata_options() };
+        let client = OutboundHttpClient::new(self.endpoint.parse()?, options);
+        let response = client.send(request.body("")?).await?.error_for_status()?;
         let text = String::from_utf8_lossy(&response.body).into_owned();
         let element = |name| Some(crate::xml::element_text(&text, name));
         let answer = CredentialsResponse {
@@ -252,12 +255,15 @@ impl InstanceMetadata {
 /// Creates a client with short timeouts, for a nearby service that responds immediately or not at
 /// all.
 fn metadata_client(url: &str) -> Result<OutboundHttpClient, HttpRequestError> {
-    let options = HttpClientOptions {
+    Ok(OutboundHttpClient::new(url.parse()?, metadata_options()))
+}
+
+fn metadata_options() -> HttpClientOptions {
+    HttpClientOptions {
         connect_timeout: METADATA_TIMEOUT,
         timeout: METADATA_TIMEOUT,
         ..HttpClientOptions::default()
-    };
-    Ok(OutboundHttpClient::new(url.parse()?, options))
+    }
 }
 
 fn read_file(file: &str) -> Result<String, HttpRequestError> {
