@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use exchange::{Authority, Body, Exchange, RequestTarget, Response};
+use exchange::{Authority, Body, Exchange, Request, RequestTarget, Response};
 use header_list::HeaderList;
-use http::header::{CONTENT_LENGTH, HOST, HeaderName, HeaderValue, SET_COOKIE, VARY};
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, SET_COOKIE, UPGRADE, VARY,
+};
 use http::{Method, StatusCode, Version};
 use spool::prepend_bytes;
 
@@ -17,6 +19,8 @@ pub(super) struct GuestExchange {
     host: HeaderValue,
     pub(super) client: SocketAddr,
     pub(super) request_headers: HeaderList,
+    /// The names in `request_headers` that only the guest sees.
+    implied_names: Vec<HeaderName>,
     pub(super) response_headers: HeaderList,
     pub(super) status: Option<StatusCode>,
     /// Total size of the headers that the guest has set.
@@ -44,6 +48,7 @@ impl Default for GuestExchange {
             host: HeaderValue::from_static(""),
             client: SocketAddr::from(([0, 0, 0, 0], 0)),
             request_headers: HeaderList::new(),
+            implied_names: Vec::new(),
             response_headers: HeaderList::new(),
             status: None,
             added_header_bytes: 0,
@@ -53,8 +58,19 @@ impl Default for GuestExchange {
 }
 
 impl GuestExchange {
-    /// Takes the request head from the exchange.
+    /// Takes the request head from the exchange, with the headers that its other fields imply.
     pub(super) fn take_request(exchange: &mut Exchange) -> Self {
+        let mut message = Self::take_head(exchange);
+        for (name, value) in implied_headers(&exchange.request) {
+            if !message.request_headers.contains_key(&name) {
+                message.request_headers.append(name.clone(), value);
+                message.implied_names.push(name);
+            }
+        }
+        message
+    }
+
+    fn take_head(exchange: &mut Exchange) -> Self {
         let (request, peer) = (&mut exchange.request, exchange.connection.peer);
         let mut message = Self {
             method: request.method.clone(),
@@ -76,7 +92,7 @@ impl GuestExchange {
         exchange: &mut Exchange,
         mut early_headers: HeaderList,
     ) -> Self {
-        let mut message = Self::take_request(exchange);
+        let mut message = Self::take_head(exchange);
         let response = &mut exchange.response;
         message.response_headers = std::mem::take(&mut response.headers);
         early_headers.retain(|name, _| {
@@ -100,6 +116,13 @@ impl GuestExchange {
             request.replace_target(self.target.clone());
         }
         request.headers = std::mem::take(&mut self.request_headers);
+        for name in std::mem::take(&mut self.implied_names) {
+            // A guest declines an upgrade by removing its header.
+            if name == UPGRADE && !request.headers.contains_key(UPGRADE) {
+                request.upgrade = None;
+            }
+            request.headers.remove(&name);
+        }
         if *request.authority.raw() != self.host {
             request.authority = Authority::new(self.host.clone());
         }
@@ -147,6 +170,20 @@ impl GuestExchange {
     }
 }
 
+/// Returns the headers that a request keeps in other fields. Guests decide access by them too.
+fn implied_headers(request: &Request) -> Vec<(HeaderName, HeaderValue)> {
+    let mut headers = Vec::new();
+    let expects_body = matches!(request.method, Method::POST | Method::PUT | Method::PATCH);
+    if let Some(length) = request.body.length().filter(|length| *length > 0 || expects_body) {
+        headers.push((CONTENT_LENGTH, HeaderValue::from(length)));
+    }
+    if let Some(protocol) = &request.upgrade {
+        headers.push((CONNECTION, HeaderValue::from_static("Upgrade")));
+        headers.push((UPGRADE, protocol.clone()));
+    }
+    headers
+}
+
 impl GuestBody {
     /// Restores or replaces the body. Returns `true` if it was replaced.
     fn restore_or_replace(&mut self, body: &mut Body) -> bool {
@@ -170,6 +207,41 @@ impl GuestBody {
 mod tests {
     use super::*;
     use crate::fixture::{self, StubService};
+
+    #[test]
+    fn guest_sees_the_content_length() {
+        let mut exchange = fixture::exchange("192.0.2.7", "/", &[], StubService(200, ""));
+        let cases = [
+            (Method::GET, Body::Empty, None),
+            (Method::POST, Body::Empty, Some("0")),
+            (Method::DELETE, Body::Full(Bytes::from_static(b"hello")), Some("5")),
+        ];
+        for (method, body, expected) in cases {
+            (exchange.request.method, exchange.request.body) = (method, body);
+            let mut message = GuestExchange::take_request(&mut exchange);
+            let length = message.request_headers.get(CONTENT_LENGTH).cloned();
+            assert_eq!(length, expected.map(HeaderValue::from_static));
+            message.restore_request(&mut exchange);
+            assert!(!exchange.request.headers.contains_key(CONTENT_LENGTH));
+        }
+    }
+
+    #[test]
+    fn guest_sees_an_upgrade_and_can_decline_it() {
+        let mut exchange = fixture::exchange("192.0.2.7", "/", &[], StubService(200, ""));
+        exchange.request.upgrade = Some(HeaderValue::from_static("websocket"));
+        let mut message = GuestExchange::take_request(&mut exchange);
+        assert_eq!(message.request_headers.get(UPGRADE), exchange.request.upgrade.as_ref());
+        assert!(message.request_headers.contains_key(CONNECTION));
+        message.restore_request(&mut exchange);
+        assert!(exchange.request.upgrade.is_some());
+        assert!(!exchange.request.headers.contains_key(CONNECTION));
+
+        let mut message = GuestExchange::take_request(&mut exchange);
+        message.request_headers.remove(UPGRADE);
+        message.restore_request(&mut exchange);
+        assert!(exchange.request.upgrade.is_none());
+    }
 
     #[test]
     fn only_a_changed_uri_discards_the_routing_target() {
