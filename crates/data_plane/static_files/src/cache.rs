@@ -4,7 +4,7 @@
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use foldhash::quality::RandomState;
 use util::SetAssociativeTable;
@@ -58,23 +58,27 @@ impl<V> Cache<V> {
 /// The result of a lookup, which expires. Times are in milliseconds since the service started.
 pub(crate) struct Timed<T> {
     value: T,
-    checked_at_ms: u64,
-    is_refreshing: AtomicBool,
+    /// When the lookup was made, or when its latest renewal began.
+    checked_at_ms: AtomicU64,
 }
 
 const LOOKUP_TTL_MS: u64 = 1000;
 
 impl<T> Timed<T> {
     pub(crate) fn new(value: T, checked_at_ms: u64) -> Self {
-        Self { value, checked_at_ms, is_refreshing: AtomicBool::new(false) }
+        Self { value, checked_at_ms: AtomicU64::new(checked_at_ms) }
     }
 
     /// Returns the value, unless the caller must look it up again. One caller does so halfway
-    /// through its lifetime, so that the others need not wait.
+    /// through its lifetime, so that the others need not wait. That restarts the lifetime: a value
+    /// in steady use outlasts a stalled disk, and an unused one expires.
     pub(crate) fn get_fresh(&self, now_ms: u64) -> Option<&T> {
-        let age = now_ms.saturating_sub(self.checked_at_ms);
-        let is_usable = age < LOOKUP_TTL_MS / 2
-            || age < LOOKUP_TTL_MS && self.is_refreshing.swap(true, Ordering::Relaxed);
+        let order = Ordering::Relaxed;
+        let checked = self.checked_at_ms.load(order);
+        let age = now_ms.saturating_sub(checked);
+        let claims_renewal =
+            || self.checked_at_ms.compare_exchange(checked, now_ms, order, order).is_ok();
+        let is_usable = age < LOOKUP_TTL_MS / 2 || age < LOOKUP_TTL_MS && !claims_renewal();
         is_usable.then_some(&self.value)
     }
 }

@@ -136,15 +136,17 @@ impl FileResolver {
         self.lookup_cache.get(escaped)
     }
 
-    /// Resolves a request path and caches the result. `now` is in milliseconds since the service
-    /// started.
+    /// Resolves a request path and caches the result. `clock` returns the milliseconds since the
+    /// service started.
     pub(crate) fn resolve_and_cache(
         &self,
         escaped: &str,
         accepted: AcceptedCodings,
-        now: u64,
+        clock: impl FnOnce() -> u64,
     ) -> LookupOutcome {
         let (outcome, is_denied) = self.resolve(escaped, accepted);
+        // With an earlier time, the result of a slow lookup would already have expired.
+        let now = clock();
         let (order, next) = (Ordering::Relaxed, now + WARNING_INTERVAL_MS);
         let is_due = |due: u64| (due <= now).then_some(next);
         let may_warn = || self.next_warning_at_ms.fetch_update(order, order, is_due).is_ok();

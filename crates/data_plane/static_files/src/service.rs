@@ -98,15 +98,16 @@ impl FileService {
     async fn resolve_and_serve(&self, exchange: &mut Exchange) -> Response {
         let request = &exchange.request;
         let (resolver, path) = (Arc::clone(&self.resolver), requested_path(request).to_owned());
-        let (accepted, now) =
-            (self.accepted_codings(request), self.elapsed_ms(exchange.started_at));
+        let accepted = self.accepted_codings(request);
+        let (started_at, requested_at_ms) = (self.started_at, self.elapsed_ms(exchange.started_at));
+        let clock = move || requested_at_ms.max(started_at.elapsed().as_millis() as u64);
         let Ok(turn) = Arc::clone(&self.lookup_permits).acquire_owned().await else {
             return error(StatusCode::INTERNAL_SERVER_ERROR);
         };
         let looking = tokio::task::spawn_blocking(move || {
             // The thread holds the permit, because a client disconnect does not cancel disk I/O.
             let _turn = turn;
-            resolver.resolve_and_cache(&path, accepted, now)
+            resolver.resolve_and_cache(&path, accepted, clock)
         });
         match looking.await {
             Ok(LookupOutcome::Script(script)) => delegate_to_script(&mut exchange.request, &script),

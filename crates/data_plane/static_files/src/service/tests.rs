@@ -53,7 +53,8 @@ impl Site {
         let mut settings = Settings { root, ..Settings::default() };
         change(&mut settings);
         let service = FileService::new(&settings).expect("good settings");
-        Self { service, folder, now: Instant::now() }
+        // Ahead of the real clock, so that the time that a lookup takes does not count.
+        Self { service, folder, now: Instant::now() + Duration::from_secs(3600) }
     }
 
     fn exchange(&self, method: &str, target: &str, headers: &[(&'static str, &str)]) -> Exchange {
@@ -241,6 +242,31 @@ fn requests_during_a_renewal_get_the_cached_file_only_until_it_expires() {
     assert_eq!([is_cached(&site), is_cached(&site)], [false, true]);
     site.now += Duration::from_secs(3600);
     assert_eq!([is_cached(&site), is_cached(&site)], [false, false]);
+}
+
+#[test]
+fn file_in_steady_use_outlasts_a_stalled_disk() {
+    let mut site = Site::new("stalled", |_| {});
+    site.folder.write("a", "one");
+    site.check("/a", 200, "one");
+    let is_cached =
+        |site: &Site| site.service.serve_from_cache(&mut site.exchange("GET", "/a", &[])).is_some();
+    // No renewal finishes.
+    for _ in 0..5 {
+        site.now += Duration::from_millis(600);
+        assert_eq!([is_cached(&site), is_cached(&site)], [false, true]);
+    }
+}
+
+#[test]
+fn result_of_a_slow_lookup_is_cached() {
+    let mut site = Site::new("slow", |_| {});
+    site.folder.write("a", "one");
+    site.now = Instant::now().checked_sub(Duration::from_secs(5)).expect("an earlier time");
+    site.service.started_at = site.now;
+    site.check("/a", 200, "one");
+    let cached = site.service.resolver.cached_lookup("/a").expect("an entry");
+    assert!(cached.get_fresh(5000).is_some());
 }
 
 #[test]
