@@ -12,7 +12,8 @@ use exchange::{
     AsyncMiddleware, Body, BufferOutcome, CachedEtags, EtagSuffix, Exchange, LocalFuture,
     MiddlewareFlow, Preview, RangeGuard, Response, StageState, ready,
 };
-use flate2::read::{MultiGzDecoder, ZlibDecoder};
+use flate2::bufread::GzDecoder;
+use flate2::read::ZlibDecoder;
 use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, LAST_MODIFIED,
@@ -204,7 +205,7 @@ impl Changes {
         let mut decoded = Vec::new();
         let body: &[u8] = match encoding {
             Encoding::None => body,
-            Encoding::Gzip => read_limited(MultiGzDecoder::new(&**body), &mut decoded)?,
+            Encoding::Gzip => read_gzip(body, &mut decoded)?,
             Encoding::Deflate => read_limited(ZlibDecoder::new(&**body), &mut decoded)?,
         };
         let (text, is_utf8) = match std::str::from_utf8(body) {
@@ -241,8 +242,20 @@ impl Changes {
     }
 }
 
+/// Decodes all members. Bytes after the last one, such as a script's stray newline, are ignored.
+fn read_gzip<'a>(mut rest: &[u8], decoded: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+    const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+    loop {
+        read_limited(GzDecoder::new(&mut rest), decoded)?;
+        if !rest.starts_with(&GZIP_MAGIC) {
+            return Some(decoded.as_slice());
+        }
+    }
+}
+
 fn read_limited(source: impl Read, decoded: &mut Vec<u8>) -> Option<&[u8]> {
-    source.take(BODY_BYTES_MAX + 1).read_to_end(decoded).ok()?;
+    let room = BODY_BYTES_MAX.saturating_sub(decoded.len() as u64);
+    source.take(room + 1).read_to_end(decoded).ok()?;
     (decoded.len() as u64 <= BODY_BYTES_MAX).then_some(decoded)
 }
 
@@ -350,8 +363,10 @@ mod tests {
     fn all_members_of_a_gzip_body_are_rewritten() {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
         gzip.write_all(b"ac").expect("memory");
-        let members = gzip.finish().expect("memory").repeat(2).into();
+        let members: Bytes = gzip.finish().expect("memory").repeat(2).into();
         let changed = rewrites(&[("a", "b")]).apply(&members, Encoding::Gzip);
         assert_eq!(changed.as_deref(), Some(&b"bcbc"[..]));
+        let with_newline = [&members[..], &b"\n"[..]].concat().into();
+        assert_eq!(rewrites(&[("a", "b")]).apply(&with_newline, Encoding::Gzip), changed);
     }
 }
