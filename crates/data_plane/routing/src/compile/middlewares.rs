@@ -1,5 +1,6 @@
 //! Builds HTTP middlewares on first use in a chain.
 
+mod errors;
 mod limit_groups;
 mod reuse;
 
@@ -10,10 +11,12 @@ use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{AccessRestriction, Middleware};
 use config::static_config::{AuthSource, Experimental, Named};
 use exchange::{
-    BuiltMiddleware, ChainOwner, HandoverState, MiddlewareDiagnostic, PluginSettings,
-    ReloadableSource, SharedMiddlewareState, Stage, StageConstructor,
+    BuiltMiddleware, ChainOwner, HandoverState, PluginSettings, ReloadableSource,
+    SharedMiddlewareState, Stage, StageConstructor,
 };
 
+pub(super) use self::errors::not_found_error;
+use self::errors::{forbidden_option_error, unresolved_secret_error};
 use self::limit_groups::LimitGroups;
 use super::error::CompileError;
 use super::runtime_status::{ExposedMiddlewareState, RuntimeStatus};
@@ -68,21 +71,19 @@ impl MiddlewareCache {
 
     /// Returns `true` if any middleware inspects the raw request.
     pub(crate) fn needs_raw_head(&self) -> bool {
-        let inspects_raw_request = |cached: &CachedMiddleware| {
-            let settings = cached.plugin.as_ref().map_or(&cached.settings, |it| &it.settings);
-            settings.kinds().any(|kind| kind.inspects_raw_request)
-        };
-        self.by_name.values().any(inspects_raw_request)
+        self.active_settings().any(|it| it.kinds().any(|kind| kind.inspects_raw_request))
     }
 
-    /// Returns `true` if a browser check may have to redirect to a path that was rewritten since.
+    /// Returns `true` if a middleware may have to redirect to a path that was rewritten since.
     pub(crate) fn needs_original_path(&self) -> bool {
-        let mut all = self
-            .by_name
-            .values()
-            .map(|cached| cached.plugin.as_ref().map_or(&cached.settings, |it| &it.settings));
-        all.clone().any(|settings| settings.browser_check.is_some())
-            && all.any(|settings| settings.kinds().any(|kind| kind.changes_path))
+        let kinds = || self.active_settings().flat_map(|settings| settings.kinds());
+        kinds().any(|kind| kind.returns_to_original_path) && kinds().any(|kind| kind.changes_path)
+    }
+
+    /// Returns the settings of all middlewares. A plugin has those of its built-in equivalent.
+    fn active_settings(&self) -> impl Iterator<Item = &Arc<Middleware>> {
+        let all = self.by_name.values();
+        all.map(|cached| cached.plugin.as_ref().map_or(&cached.settings, |it| &it.settings))
     }
 
     /// Returns all watched sources with their middleware's name, sorted by that name.
@@ -464,37 +465,6 @@ impl<'a> MiddlewareBuilder<'a> {
 enum ChainElement {
     Stage(Stage),
     PerOwner(StageConstructor),
-}
-
-/// Returns the error for a reference to a missing middleware.
-pub(super) fn not_found_error(name: &str) -> CompileError {
-    let message = format!("middleware {name:?} does not exist");
-    CompileError::new("unknown-middleware", message).with_reference(name)
-}
-
-fn unresolved_secret_error(option: String) -> CompileError {
-    let message = format!("{option} references a Kubernetes Secret that is not available");
-    let hint = "set the value inline; only Kubernetes Middleware objects can reference Secrets";
-    let error = CompileError::new("invalid-middleware", message).at_field(option);
-    CompileError { hint: Some(hint.to_owned()), ..error }
-}
-
-/// Returns the error for a Kubernetes object whose option reads from the proxy's host.
-fn forbidden_option_error(option: String) -> CompileError {
-    let message = format!(
-        "{option} reads from the proxy's host, which is not allowed for Kubernetes objects"
-    );
-    let hint =
-        "set the value inline, use urn:k8s:secret:<name>:<key>, or define the middleware in a file";
-    let error = CompileError::new("invalid-middleware", message).at_field(option);
-    CompileError { hint: Some(hint.to_owned()), ..error }
-}
-
-impl From<MiddlewareDiagnostic> for CompileError {
-    fn from(finding: MiddlewareDiagnostic) -> Self {
-        let MiddlewareDiagnostic { code, field, message, hint } = finding;
-        Self { hint, ..Self::new(code, message).at_field(field) }
-    }
 }
 
 /// Returns the pointer address of a stage's middleware, for identity comparison.
