@@ -2,6 +2,7 @@
 
 mod auth_cookies;
 mod auth_request;
+mod signin;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use telemetry::ReasonCode;
 
 use self::auth_cookies::AuthCookies;
 use self::auth_request::RequestHeaders;
+use self::signin::signin_redirect;
 use crate::shared::go_path_escaping;
 use crate::shared::log_throttle::LogThrottle;
 
@@ -442,28 +444,6 @@ impl AsyncMiddleware for ForwardAuth {
         // The password was removed from the address, so a preview does not reveal it.
         Preview::may_pass(format!("calls {}, which is not simulated", self.address))
     }
-}
-
-/// Redirects the client to the sign-in URL. A relative URL is resolved against the request path.
-fn signin_redirect(url: &str, path: &str) -> Response {
-    let is_relative = Url::parse(url).is_ok_and(|url| url.scheme.is_empty() && url.host.is_empty());
-    let location = if is_relative {
-        let folder = path.rfind('/').map_or("", |slash| &path[..=slash]);
-        let (relative, query) = url.split_at(url.find('?').unwrap_or(url.len()));
-        let whole = if relative.starts_with('/') {
-            relative.to_owned()
-        } else {
-            format!("{folder}{relative}")
-        };
-        format!("{}{query}", go_path_escaping::clean(&whole))
-    } else {
-        url.to_owned()
-    };
-    let mut response = Response::new(StatusCode::FOUND);
-    if let Ok(location) = HeaderValue::from_str(&go_path_escaping::escape_non_ascii(&location)) {
-        response.headers.insert(LOCATION, location);
-    }
-    response
 }
 
 /// Builds Basic credentials (RFC 7617) from a URL's userinfo.
