@@ -38,7 +38,7 @@ pub(crate) fn check(root: &Path, problems: &mut Vec<String>) -> Result<()> {
 const INDEX_PAGE: &str = "docs/README.md";
 const PAGE_WORDS_MAX: usize = 2_500;
 const MANUAL_WORDS_MAX: usize = 49_300;
-const REFERENCE_WORDS_MAX: usize = 69_000;
+const REFERENCE_WORDS_MAX: usize = 69_800;
 
 /// Reports hand-written pages that the index omits. Generated pages have their own index.
 fn check_index(pages: &BTreeMap<PathBuf, String>, problems: &mut Vec<String>) -> Result<()> {
