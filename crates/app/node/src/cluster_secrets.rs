@@ -10,6 +10,8 @@ pub(crate) struct ClusterSecrets {
     /// These still connect control nodes and decrypt the store. Their tokens, sessions and TLS
     /// tickets are invalid.
     pub(crate) revoked: Vec<Vec<u8>>,
+    /// A comment that earlier releases took for the primary secret. It only decrypts the store.
+    pub(crate) former_primary: Option<Vec<u8>>,
 }
 
 /// Reads the cluster secrets. The first is the primary one, and revoked ones are last.
@@ -36,7 +38,7 @@ impl ClusterSecrets {
     }
 
     fn parse(text: &str) -> anyhow::Result<Self> {
-        let Self { mut active, mut revoked } = Self::default();
+        let Self { mut active, mut revoked, .. } = Self::default();
         for line in text.lines().map(str::trim).filter(|line| !is_blank_or_comment(line)) {
             match line.strip_prefix("revoked:") {
                 Some(secret) => revoked.push(secret.trim().into()),
@@ -49,11 +51,16 @@ impl ClusterSecrets {
         );
         active.retain(|secret| !revoked.contains(secret));
         ensure!(revoked.is_empty() || !active.is_empty(), "all secrets are revoked; add a new one");
+        let former_primary = find_former_primary(text);
+        ensure!(
+            !active.is_empty() || former_primary.is_none(),
+            "it has only comments; add a secret below them, the same on all control nodes: openssl rand -hex 32"
+        );
         ensure!(
             !active.is_empty() && active.iter().chain(&revoked).all(|it| it.len() >= BYTES_MIN),
             "a secret must have at least {BYTES_MIN} characters; generate one with: openssl rand -hex 32"
         );
-        Ok(Self { active, revoked })
+        Ok(Self { active, revoked, former_primary })
     }
 }
 
@@ -62,6 +69,13 @@ impl ClusterSecrets {
 fn is_blank_or_comment(line: &str) -> bool {
     let text = line.trim_start_matches('#');
     text.is_empty() || (line.starts_with('#') && text.contains(char::is_whitespace))
+}
+
+/// Earlier releases encrypted the store with the first line that is not revoked, even a comment.
+fn find_former_primary(text: &str) -> Option<Vec<u8>> {
+    let mut lines = text.lines().map(str::trim);
+    let first = lines.find(|line| !line.is_empty() && !line.starts_with("revoked:"))?;
+    (is_blank_or_comment(first) && first.len() >= BYTES_MIN).then(|| first.into())
 }
 
 const BYTES_MIN: usize = 16;
@@ -81,6 +95,20 @@ mod tests {
         check("A\nrevoked: A\nB", Some("B"));
         for text in ["", "short", "revoked:A", "A\nrevoked:", "A\nrevoked:ferrovia-data-B"] {
             check(text, None);
+        }
+    }
+
+    #[test]
+    fn only_a_leading_comment_can_have_encrypted_the_store() {
+        let (comment, secret) = ("# Managed by a template", "0123456789abcdef");
+        for (lines, expected) in [
+            ([comment, secret], Some(comment)),
+            ([secret, comment], None),
+            (["# Too short", secret], None),
+        ] {
+            let secrets = ClusterSecrets::parse(&lines.join("\n")).expect("a valid file");
+            assert_eq!(secrets.former_primary.as_deref(), expected.map(str::as_bytes));
+            assert_eq!(secrets.active, [secret.as_bytes().to_vec()]);
         }
     }
 

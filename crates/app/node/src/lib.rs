@@ -96,12 +96,21 @@ pub async fn start(
         false => Persistence::Everything,
     };
     let version = version.to_owned();
+    let ClusterSecrets { revoked, former_primary, .. } = secrets.unwrap_or_default();
+    if former_primary.is_some() && peers.as_ref().is_some_and(|it| it.store_url.is_some()) {
+        tracing::warn!(
+            "cluster.secretFile starts with a comment, which earlier releases used to encrypt \
+             cluster.store, so Ferrovia still reads objects with it; once all control nodes run \
+             this release, move the comment below the secret"
+        );
+    }
     let settings = NodeSettings {
         name,
         version,
         data_dir,
         peers,
-        revoked_secrets: secrets.map(|it| it.revoked).unwrap_or_default(),
+        revoked_secrets: revoked,
+        former_store_secret: former_primary,
         is_data_node: is_data,
         persistence,
         is_binary_upgrade,

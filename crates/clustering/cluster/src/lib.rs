@@ -124,6 +124,8 @@ pub struct NodeSettings {
     pub peers: Option<PeerSettings>,
     /// The secrets in `peers` whose tokens are refused.
     pub revoked_secrets: Vec<Vec<u8>>,
+    /// Also decrypts `cluster.store`. It encrypts nothing, and authenticates no node.
+    pub former_store_secret: Option<Vec<u8>>,
     /// Whether this is a data node.
     pub is_data_node: bool,
     pub persistence: Persistence,

@@ -68,7 +68,7 @@ impl Cluster {
                 cluster.catch_up(settings.is_binary_upgrade).await;
             } else {
                 cluster.spawn(cluster.clone().fence_on_removal(Arc::clone(&is_drained)));
-                let members = cluster.join(peers, &settings.revoked_secrets).await?;
+                let members = cluster.join(peers, &settings).await?;
                 let needs_sync = cluster.membership.file.get().await.needs_sync;
                 let joined = async {
                     cluster.wait_for_first_sync(peers).await;
@@ -185,11 +185,11 @@ impl Cluster {
     async fn join(
         &self,
         settings: &PeerSettings,
-        revoked_secrets: &[Vec<u8>],
+        NodeSettings { revoked_secrets, former_store_secret, .. }: &NodeSettings,
     ) -> Result<Arc<MemberReconciler>, StartError> {
         let tls = tls::control_node_configs(&settings.secrets)?;
         let cipher = StoreCipher::new(&settings.secrets)?;
-        self.override_source.cipher.get_or_init(|| cipher.clone());
+        self.override_source.cipher.get_or_init(|| cipher);
         self.announce_lag_support();
         self.spawn_while_member(peer_sync::start(self.clone()));
         let listener = bind_listener(&settings.listen_addresses).map_err(StartError::Listen)?;
@@ -207,16 +207,18 @@ impl Cluster {
             );
             peers.registered_address.get_or_init(|| advertised.clone());
             let directory = self.legacy_files.directory.clone();
+            let mut store_secrets = settings.secrets.clone();
+            store_secrets.extend(former_store_secret.clone());
             let discovery = PeerDiscovery::open(
                 Arc::clone(&store),
-                cipher,
+                StoreCipher::new(&store_secrets)?,
                 Arc::clone(&peers),
                 directory,
                 (&name, advertised),
             )
             .await;
             self.spawn_while_member(Arc::clone(&discovery).run());
-            StoreEngine::attach(self, store, &settings.secrets, discovery)?;
+            StoreEngine::attach(self, store, &store_secrets, discovery)?;
         }
         peers.update_connections();
         self.spawn_while_member(Arc::clone(&peers).run_connections());
