@@ -216,7 +216,7 @@ fn build_compose_provider(
     let rancher = configuration.providers.rancher.clone();
     match &configuration.providers.swarm {
         _ if rancher.is_some() || compose.is_for_rancher() => {
-            ComposeProvider::rancher(compose, rancher.unwrap_or_default())
+            ComposeProvider::rancher(compose, rancher.unwrap_or_default(), configuration)
         }
         Some(swarm) if docker.is_none() => ComposeProvider::swarm(compose, swarm.clone()),
         None if docker.is_none() && compose.is_swarm_stack() => {

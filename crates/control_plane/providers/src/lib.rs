@@ -103,7 +103,7 @@ pub fn providers_from_config(static_configuration: &StaticConfiguration) -> Vec<
         providers.push(Arc::new(provider));
     }
     if let Some(settings) = rancher {
-        providers.push(Arc::new(RancherProvider::new(settings)));
+        providers.push(Arc::new(RancherProvider::new(settings, static_configuration)));
     }
     if let Some(settings) = ecs {
         providers.push(Arc::new(EcsProvider::new(settings)));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::Diagnostic;
-use config::static_config::{Docker, Rancher, Swarm};
+use config::static_config::{Docker, Rancher, StaticConfiguration, Swarm};
 use provider_api::{Provider, ProviderContext, ProviderFuture, UnmergedProviderConfig};
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ pub struct ComposeProvider {
 enum Settings {
     Docker(Docker),
     Swarm(Swarm),
-    Rancher(Rancher),
+    Rancher(Rancher, rancher::EntryPointAliases),
 }
 
 impl ComposeProvider {
@@ -37,8 +37,13 @@ impl ComposeProvider {
         Self { compose, settings: Settings::Swarm(settings) }
     }
 
-    pub fn rancher(compose: ComposeProject, settings: Rancher) -> Self {
-        Self { compose, settings: Settings::Rancher(settings) }
+    pub fn rancher(
+        compose: ComposeProject,
+        settings: Rancher,
+        configuration: &StaticConfiguration,
+    ) -> Self {
+        let aliases = rancher::EntryPointAliases::new(configuration);
+        Self { compose, settings: Settings::Rancher(settings, aliases) }
     }
 
     fn build_config(&self) -> Result<UnmergedProviderConfig, Diagnostic> {
@@ -51,9 +56,11 @@ impl ComposeProvider {
             Settings::Swarm(settings) => {
                 swarm::translate_services(settings, &surroundings, self.compose.simulate_swarm())?
             }
-            Settings::Rancher(settings) => {
-                rancher::translate_stacks(settings, self.compose.simulate_rancher_stacks())?
-            }
+            Settings::Rancher(settings, aliases) => rancher::translate_stacks(
+                settings,
+                aliases,
+                self.compose.simulate_rancher_stacks(),
+            )?,
         };
         delivery.diagnostics.extend(self.check_misplaced_labels());
         Ok(delivery)
@@ -73,7 +80,7 @@ impl ComposeProvider {
                     .deploy_labels
                     .clone(),
             ),
-            Settings::Rancher(_) => return None,
+            Settings::Rancher(..) => return None,
             Settings::Swarm(_) => (
                 "these are container labels, but the Swarm provider reads service labels",
                 "move them to deploy.labels",
@@ -95,7 +102,7 @@ impl Provider for ComposeProvider {
         match self.settings {
             Settings::Docker(_) => "docker".into(),
             Settings::Swarm(_) => "swarm".into(),
-            Settings::Rancher(_) => "rancher".into(),
+            Settings::Rancher(..) => "rancher".into(),
         }
     }
 

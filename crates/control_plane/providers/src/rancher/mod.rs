@@ -6,6 +6,7 @@
 mod metadata;
 #[cfg(test)]
 mod tests;
+mod traefik_v1_entry_points;
 mod traefik_v1_guards;
 mod traefik_v1_labels;
 
@@ -15,7 +16,7 @@ use std::time::Duration;
 use clients::{HttpClientOptions, OutboundHttpClient, form_encode};
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, StrayKey};
 use config::labels::Labels;
-use config::static_config::Rancher as Settings;
+use config::static_config::{Rancher as Settings, StaticConfiguration};
 use config::{Diagnostic, SourceLocation};
 use http::Request;
 use http::header::ACCEPT;
@@ -28,6 +29,7 @@ use serde_json::Value;
 use template::TemplateData;
 
 use self::metadata::{Container, Health, Service, Stack};
+pub(crate) use self::traefik_v1_entry_points::EntryPointAliases;
 use crate::constraints::{ConstraintTarget, Constraints};
 use crate::label_routes::{
     self, AddressResolver, DecodeCache, DefaultRule, LabeledWorkload, PortProtocol,
@@ -38,11 +40,12 @@ use crate::remote_source::{RemoteSource, unreachable_diagnostic, watch_source};
 #[derive(Clone, Debug, PartialEq)]
 pub struct RancherProvider {
     settings: Settings,
+    aliases: EntryPointAliases,
 }
 
 impl RancherProvider {
-    pub fn new(settings: &Settings) -> Self {
-        Self { settings: settings.clone() }
+    pub fn new(settings: &Settings, configuration: &StaticConfiguration) -> Self {
+        Self { settings: settings.clone(), aliases: EntryPointAliases::new(configuration) }
     }
 }
 
@@ -53,7 +56,7 @@ impl Provider for RancherProvider {
 
     fn run(&self, context: ProviderContext) -> ProviderFuture<'_> {
         Box::pin(async move {
-            watch_source(MetadataWatcher::new(&self.settings)?, context).await;
+            watch_source(MetadataWatcher::new(&self.settings, &self.aliases)?, context).await;
             Ok(())
         })
     }
@@ -62,10 +65,11 @@ impl Provider for RancherProvider {
 /// Translates stacks once. `stacks` is in the format of the metadata service.
 pub(crate) fn translate_stacks(
     settings: &Settings,
+    aliases: &EntryPointAliases,
     stacks: Value,
 ) -> Result<UnmergedProviderConfig, Diagnostic> {
     let stacks: Vec<Stack> = serde_json::from_value(stacks).unwrap_or_default();
-    Ok(StackTranslator::new(settings)?.translate(&stacks))
+    Ok(StackTranslator::new(settings, aliases)?.translate(&stacks))
 }
 
 /// The watch state of the metadata service.
@@ -77,7 +81,7 @@ struct MetadataWatcher<'a> {
 }
 
 impl<'a> MetadataWatcher<'a> {
-    fn new(settings: &'a Settings) -> Result<Self, Diagnostic> {
+    fn new(settings: &'a Settings, aliases: &EntryPointAliases) -> Result<Self, Diagnostic> {
         let refuse = |error: clients::HttpRequestError| {
             Diagnostic::error("invalid-value", format!("providers.rancher.endpoint: {error}"))
         };
@@ -91,7 +95,7 @@ impl<'a> MetadataWatcher<'a> {
         Ok(Self {
             settings,
             client,
-            translator: StackTranslator::new(settings)?,
+            translator: StackTranslator::new(settings, aliases)?,
             version: String::new(),
         })
     }
@@ -146,6 +150,7 @@ impl RemoteSource for MetadataWatcher<'_> {
 /// Translates services to configuration.
 struct StackTranslator<'a> {
     settings: &'a Settings,
+    aliases: EntryPointAliases,
     constraints: Constraints,
     default_rule: DefaultRule,
     /// Decoded configuration, cached by stack and service.
@@ -153,9 +158,10 @@ struct StackTranslator<'a> {
 }
 
 impl<'a> StackTranslator<'a> {
-    fn new(settings: &'a Settings) -> Result<Self, Diagnostic> {
+    fn new(settings: &'a Settings, aliases: &EntryPointAliases) -> Result<Self, Diagnostic> {
         Ok(Self {
             settings,
+            aliases: aliases.clone(),
             constraints: Constraints::parse(&settings.constraints, ConstraintTarget::Labels)?,
             default_rule: DefaultRule::parse(&settings.default_rule)?,
             cache: DecodeCache::default(),
@@ -209,7 +215,8 @@ impl<'a> StackTranslator<'a> {
 
     fn decode(&self, service: &Service, stack: &str, origin: &str) -> DecodedConfig {
         let name = label_routes::normalize_name(&format!("{}_{stack}", service.name));
-        let old = traefik_v1_labels::translate_if_v1(&service.labels, &service.name, stack, &name);
+        let resolved = self.aliases.resolve(&service.labels);
+        let old = traefik_v1_labels::translate_if_v1(&resolved, &service.name, stack, &name);
         let (labels, min_health) = match &old {
             None => (&service.labels, Health::Unchecked),
             Some(Ok(labels)) => (labels, Health::Healthy),
@@ -259,7 +266,7 @@ impl<'a> StackTranslator<'a> {
                 .with_hint("behind a proxy, use ipAllowList with an ipStrategy");
             decoded.diagnostics.push(finding.with_location(Some(place)));
         }
-        if let Some(label) = traefik_v1_labels::find_unapplied_guard(&service.labels) {
+        if let Some(label) = traefik_v1_labels::find_unapplied_guard(&resolved) {
             let place = SourceLocation::without_line(format!("{origin} {label}"));
             let key = StrayKey { place, only_matches: false };
             for router in Vec::from_iter(decoded.configuration.http.routers.keys().cloned()) {

@@ -14,10 +14,15 @@ fn web_test(health: &Value, labels: &Value) -> Vec<Stack> {
     serde_json::from_value(json!([{"name": "Proxy-Test", "services": [service]}])).expect("stacks")
 }
 
+fn translate(stacks: &[Stack], aliases: &EntryPointAliases) -> UnmergedProviderConfig {
+    let settings = Settings::default();
+    let mut translator = StackTranslator::new(&settings, aliases).expect("settings");
+    translator.translate(stacks)
+}
+
 /// Expects the rule of the only router, and the URLs of servers.
 fn check(stacks: &[Stack], rule: Option<&str>, urls: &[&str]) {
-    let settings = Settings::default();
-    let delivery = StackTranslator::new(&settings).expect("settings").translate(stacks);
+    let delivery = translate(stacks, &EntryPointAliases::default());
     let decoded = delivery.sources.iter().filter_map(|source| source.content.as_ref().ok());
     let (mut rules, mut found) = (Vec::new(), Vec::new());
     for decoded in decoded {
@@ -50,9 +55,8 @@ fn traefik_v1_labels_create_a_router() {
 fn traefik_v1_guards_apply_or_close_the_router() {
     let check = |guards: Value, expected: Option<&[&str]>| {
         let labels = testkit::json_merge::merge(json!({"traefik.port": "8080"}), guards);
-        let settings = Settings::default();
-        let stacks = web_test(&json!("healthy"), &labels);
-        let delivery = StackTranslator::new(&settings).expect("settings").translate(&stacks);
+        let delivery =
+            translate(&web_test(&json!("healthy"), &labels), &EntryPointAliases::default());
         let http = &delivery.sources[0].content.as_ref().expect("labels").configuration.http;
         let kinds = http.routers.values().next().map(|router| {
             Vec::from_iter(router.middlewares.iter().map(|name| http.middlewares[name].kind()))
@@ -79,12 +83,25 @@ fn traefik_v1_guards_apply_or_close_the_router() {
 
 #[test]
 fn traefik_v1_entry_points_limit_the_router() {
-    let labels = json!({"traefik.port": "8080", "traefik.frontend.entryPoints": "office,vpn"});
-    let settings = Settings::default();
-    let stacks = web_test(&json!("healthy"), &labels);
-    let delivery = StackTranslator::new(&settings).expect("settings").translate(&stacks);
-    let http = &delivery.sources[0].content.as_ref().expect("labels").configuration.http;
-    assert_eq!(http.routers.values().next().expect("a router").entry_points, ["office", "vpn"]);
+    let check = |configured: &[&str], label: &str, expected: &[&str]| {
+        let mut configuration = StaticConfiguration::default();
+        for name in configured {
+            let mut entry_point = config::static_config::EntryPoint::default();
+            entry_point.http.tls = (*name == "websecure").then(Default::default);
+            configuration.entry_points.insert((*name).to_owned(), entry_point);
+        }
+        let labels = json!({"traefik.port": "8080", "traefik.frontend.entryPoints": label});
+        let stacks = web_test(&json!("healthy"), &labels);
+        let delivery = translate(&stacks, &EntryPointAliases::new(&configuration));
+        let http = &delivery.sources[0].content.as_ref().expect("labels").configuration.http;
+        let router = http.routers.values().next().expect("a router");
+        assert_eq!(router.entry_points, expected, "{configured:?} {label}");
+    };
+    check(&["web"], "office,vpn", &["office", "vpn"]);
+    check(&["web", "websecure"], "http, https", &[]);
+    check(&["web", "websecure"], "https,office", &["office", "websecure"]);
+    check(&["web"], "https", &[]);
+    check(&["http", "office"], "https", &["https"]);
 }
 
 #[test]
