@@ -77,8 +77,22 @@ fn traefik_v1_guards_apply_or_close_the_router() {
     check(json!({"traefik.admin.frontend.auth.basic": user}), None);
     check(json!({"traefik.port": null, "traefik.frontend.auth.basic": user}), None);
     check(json!({"traefik.frontend.rule": "Host:a.org"}), Some(&[]));
-    check(json!({"traefik.frontend.rule": "Host:a.org;PathPrefix:/public"}), None);
+    check(json!({"traefik.frontend.rule": "Host:a.org;Method:GET"}), None);
     check(json!({"traefik.admin.frontend.entryPoints": "office"}), None);
+}
+
+#[test]
+fn traefik_v1_rule_limits_the_paths() {
+    let host = "Host(`web-test.proxy-test`)";
+    let limited = format!("({host}) && (PathPrefix(`/a`) || PathPrefix(`/b`))");
+    for (matchers, expected) in [
+        ("Host:a.org;PathPrefix:/", host),
+        ("PathPrefixStrip:/api", host),
+        ("Host:a.org; PathPrefix: /a,/b", limited.as_str()),
+    ] {
+        let labels = json!({"traefik.port": "8080", "traefik.frontend.rule": matchers});
+        check(&web_test(&json!("healthy"), &labels), Some(expected), &["http://10.42.0.1:8080"]);
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Translates the Traefik 1 labels for authentication, IP allowlists and entry points.
+//! Translates the Traefik 1 labels for authentication, IP allowlists, entry points and paths.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,8 @@ pub(super) struct Guards<'a> {
     middlewares: BTreeMap<&'static str, BTreeMap<&'static str, &'a str>>,
     /// The entry points that the service is limited to, separated by commas.
     pub(super) entry_points: Option<&'a str>,
+    /// The conditions on the path that a request must meet, in the current rule syntax.
+    pub(super) path_conditions: Vec<String>,
     /// A label that restricts access, and has no translation.
     pub(super) untranslated: Option<&'a str>,
 }
@@ -30,6 +32,10 @@ impl<'a> Guards<'a> {
                 }
                 None if key == "auth.headerfield" => header_field = Some(value),
                 None if key == "entrypoints" => guards.entry_points = Some(value),
+                None if key == "rule" => match translate_matchers(value) {
+                    Some(conditions) => guards.path_conditions.extend(conditions),
+                    None => guards.untranslated = Some(label),
+                },
                 None => guards.untranslated = Some(label),
             }
         }
@@ -84,14 +90,34 @@ fn restricts_access(label: &str, value: &str) -> bool {
             option.starts_with("auth.")
                 || option.starts_with("whitelist") && option != FORWARDED_FOR
                 || option == "entrypoints"
-                || option == "rule" && !matches_only_hosts(value)
+                || option == "rule" && translate_matchers(value).is_none_or(|it| !it.is_empty())
         })
 }
 
-/// Returns `true` if a Traefik 1 rule admits every request for its hostnames.
-fn matches_only_hosts(rule: &str) -> bool {
-    let mut matchers = rule.split(';').map(str::trim).filter(|matcher| !matcher.is_empty());
-    matchers.all(|matcher| matcher.starts_with("Host"))
+/// Returns the conditions by which a Traefik 1 rule limits the paths that reach the service, or
+/// `None` if it has a limit without a translation. Other labels give the hostnames.
+fn translate_matchers(matchers: &str) -> Option<Vec<String>> {
+    let mut conditions = Vec::new();
+    let mut strips_prefix = false;
+    for matcher in matchers.split(';').filter(|matcher| !matcher.trim().is_empty()) {
+        let (name, values) = matcher.split_once(':')?;
+        let name = name.trim();
+        let values: Vec<&str> = values.split(',').map(str::trim).collect();
+        let is_plain_path = |path: &&str| path.starts_with('/') && !path.contains(['{', '`']);
+        match name {
+            "Host" | "HostRegexp" => {}
+            "PathPrefix" if values.contains(&"/") => {}
+            // Every path of the service is reachable below the prefix.
+            "PathPrefixStrip" => strips_prefix = true,
+            "Path" | "PathPrefix" if values.iter().all(is_plain_path) => {
+                let paths = Vec::from_iter(values.iter().map(|path| format!("{name}(`{path}`)")));
+                conditions.push(paths.join(" || "));
+            }
+            _ => return None,
+        }
+    }
+    // Beside a stripped prefix, the paths are not the ones that the service sees.
+    (conditions.is_empty() || !strips_prefix).then_some(conditions)
 }
 
 /// This only widens an allowlist.

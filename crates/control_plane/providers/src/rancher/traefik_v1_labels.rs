@@ -81,6 +81,10 @@ fn translate(
     if let Some((matcher, path)) = path {
         rule = format!("({rule}) && {matcher}(`{path}`)");
     }
+    let guards = Guards::read(labels);
+    for condition in &guards.path_conditions {
+        rule = format!("({rule}) && ({condition})");
+    }
     let mut new = labels.clone();
     new.retain(|label, _| !label.starts_with("traefik."));
     let router = format!("traefik.http.routers.{name}");
@@ -97,7 +101,6 @@ fn translate(
     copy("protocol", format!("{balancer}.server.scheme"));
     copy("frontend.passHostHeader", format!("{balancer}.passhostheader"));
     copy("sticky", format!("{balancer}.sticky.cookie"));
-    let guards = Guards::read(labels);
     if let Some(entry_points) = guards.entry_points {
         new.insert(format!("{router}.entrypoints"), entry_points.to_owned());
     }
