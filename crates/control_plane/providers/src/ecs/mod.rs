@@ -2,6 +2,7 @@
 
 mod api;
 mod failures;
+mod task_health;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ use serde_json::{Value, json};
 use template::TemplateData;
 
 use self::api::AwsServiceClient;
+use self::task_health::retain_serving_tasks;
 use crate::constraints::{ConstraintTarget, Constraints};
 use crate::departed_instances::DepartedInstances;
 use crate::label_routes::{
@@ -112,7 +114,7 @@ impl<'a> EcsPoller<'a> {
                     .await?;
                 tasks.extend(found.tasks);
             }
-            tasks.retain(|task| task.takes_traffic(self.settings.healthy_tasks_only));
+            retain_serving_tasks(&mut tasks, self.settings.healthy_tasks_only);
             // The API's order is unspecified, but `first` and backups depend on the order.
             tasks.sort_by(|one, two| {
                 one.created_at.total_cmp(&two.created_at).then(one.task_arn.cmp(&two.task_arn))
@@ -441,16 +443,6 @@ struct ContainerInstance {
 }
 
 impl Task {
-    fn takes_traffic(&self, healthy_only: bool) -> bool {
-        let uses_awsvpc = self.containers.iter().any(|it| !it.network_interfaces.is_empty());
-        match self.health_status.as_str() {
-            _ if self.last_status != "RUNNING" => false,
-            // By default, Traefik skips an unhealthy task only in this network mode.
-            "UNHEALTHY" if uses_awsvpc => false,
-            health => health == "HEALTHY" || !healthy_only,
-        }
-    }
-
     /// `host_address` is the address of the task's host.
     fn into_instances(
         self,

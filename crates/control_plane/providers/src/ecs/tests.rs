@@ -42,18 +42,21 @@ fn task_address_comes_from_interface_or_host_port_binding() {
 }
 
 #[test]
-fn unhealthy_awsvpc_task_takes_no_traffic() {
+fn unhealthy_awsvpc_task_takes_traffic_only_as_a_last_resort() {
     let awsvpc = json!({"name": "web", "networkInterfaces": [{"privateIpv4Address": "10.0.0.9"}]});
     let bridge = json!({"name": "web"});
-    for (container, health, expected) in [
-        (&awsvpc, "HEALTHY", [true, true]),
-        (&awsvpc, "UNKNOWN", [true, false]),
-        (&awsvpc, "UNHEALTHY", [false, false]),
-        (&bridge, "UNHEALTHY", [true, false]),
-    ] {
-        let task = Task { health_status: health.to_owned(), ..task(container) };
-        assert_eq!([false, true].map(|healthy_only| task.takes_traffic(healthy_only)), expected);
-    }
+    let check = |container: &Value, healths: &[&str], healthy_only: bool, expected: &[&str]| {
+        let with = |health: &&str| Task { health_status: (*health).to_owned(), ..task(container) };
+        let mut tasks: Vec<Task> = healths.iter().map(with).collect();
+        retain_serving_tasks(&mut tasks, healthy_only);
+        assert_eq!(Vec::from_iter(tasks.iter().map(|it| it.health_status.as_str())), expected);
+    };
+    let all = ["HEALTHY", "UNKNOWN", "UNHEALTHY"];
+    check(&awsvpc, &all, false, &["HEALTHY", "UNKNOWN"]);
+    check(&awsvpc, &all, true, &["HEALTHY"]);
+    check(&bridge, &all, false, &all);
+    check(&awsvpc, &["UNHEALTHY"], false, &["UNHEALTHY"]);
+    check(&awsvpc, &["UNHEALTHY"], true, &[]);
 }
 
 #[test]
