@@ -136,24 +136,6 @@ fn otlp_log_rejection_is_logged_once() {
 }
 
 #[test]
-fn otlp_exports_use_the_forward_proxy() {
-    let directory = TempDir::new("test");
-    let log = directory.join("access.log");
-    let file = "http: {routers: {r: {rule: \"PathPrefix(`/`)\", service: s}}, \
-                services: {s: {answer: {status: 200}}}}";
-    let forward_proxy = ferrovia().access_log(&log).routes(file).start();
-    let url = format!("http://{}", forward_proxy.web());
-    let http = json!({"endpoint": "http://collector.invalid/v1/metrics"});
-    let _proxy = ferrovia()
-        .settings(json!({"metrics": {"otlp": {"http": http, "pushInterval": "1s"}}}))
-        .envs([("HTTP_PROXY", &*url), ("http_proxy", &*url), ("NO_PROXY", ""), ("no_proxy", "")])
-        .start_listening();
-    eventually("an export", || {
-        fs::read_to_string(&log).is_ok_and(|text| text.contains("/v1/metrics"))
-    });
-}
-
-#[test]
 fn entry_point_with_access_logs_off_logs_no_tcp_connections() {
     let (quiet, directory) = (ReservedPort::reserve().expect("a free port"), TempDir::new("test"));
     let log = directory.join("access.log");

@@ -99,10 +99,9 @@ fn build_client(
     protocol: HttpVersionPolicy,
 ) -> Result<OutboundHttpClient, Error> {
     let tls = tls.filter(|_| url.scheme == Scheme::Https).map(load_tls_config).transpose()?;
-    let proxies = Some(clients::proxies_from_env());
     Ok(OutboundHttpClient::new(
         url,
-        HttpClientOptions { tls, protocol, proxies, ..HttpClientOptions::default() },
+        HttpClientOptions { tls, protocol, ..HttpClientOptions::default() },
     ))
 }
 
