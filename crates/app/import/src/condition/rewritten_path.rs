@@ -8,6 +8,28 @@ use crate::regex_strip_prefix::{
 };
 use crate::regex_strip_suffix::{SuffixQuotient, alternatives_before_suffix, right_quotient};
 
+impl PathRewrite {
+    /// Splits the removal of a prefix into the paths that have a slash after it, and the rewrite
+    /// of all others, which Ferrovia gives one. Returns `None` for other rewrites.
+    pub(crate) fn split_by_leading_slash(&self) -> Option<(Condition, PathRewrite)> {
+        let mut others = self.clone();
+        let (Self::Swapped { from, to } | Self::SwappedAnyCase { from, to }) = &mut others else {
+            return None;
+        };
+        if from.is_empty() || !to.is_empty() {
+            return None;
+        }
+        to.push('/');
+        let ignores_case =
+            matches!(self, Self::SwappedAnyCase { .. }) && from.contains(char::is_alphabetic);
+        let has_slash = match ignores_case {
+            true => Condition::from_matcher("PathRegexp", format!("(?i)^{}/", escape_regex(from))),
+            false => Condition::from_matcher("PathPrefix", format!("{from}/")),
+        };
+        Some((has_slash, others))
+    }
+}
+
 /// Converts a matcher on the rewritten path to a condition on the original path.
 pub(super) fn map_path_matcher(
     matcher: &'static str,
