@@ -69,10 +69,8 @@ pub(super) fn path_condition(value: &str, test: &AclComparison) -> Option<Condit
 
 /// Matches a query parameter with exactly this raw value.
 pub(super) fn query_condition(name: &str, value: &str) -> Condition {
-    if !value.contains(['%', '+']) {
-        return Condition::Is("Query", vec![name.to_owned(), value.to_owned()]);
-    }
-    query_regexp_condition(name, &format!("^{}$", escape_regex(&value.replace('+', " "))))
+    let value = util::percent::decode_form_lossy(value).into_owned();
+    Condition::Is("Query", vec![name.to_owned(), value])
 }
 
 /// Matches a query parameter against a regex for its raw value.
