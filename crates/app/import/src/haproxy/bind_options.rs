@@ -43,30 +43,40 @@ impl Reader<'_> {
         ))
     }
 
-    /// Creates TLS options for an address that requests client certificates or is in TCP mode.
+    /// Creates TLS options for an address that requests client certificates, is in TCP mode, or has
+    /// its own minimum version.
     pub(super) fn add_bind_tls_options(
         &mut self,
         proxy: &ProxySection<'_>,
         line: &Line,
         clients: Option<ClientAuth>,
     ) -> Option<String> {
-        if clients.is_none() && !proxy.is_tcp() {
+        let lines = self.sections.iter().flat_map(|section| &section.lines);
+        let mut tls_binds =
+            lines.filter(|it| it.peek(0) == "bind" && it.peek_rest(2).contains(&"ssl"));
+        if tls_binds.all(requires_tls13) {
+            self.model.update_default_tls(|it| it.min_version = "VersionTLS13".into());
+        }
+        // Named options do not inherit from the default options.
+        let usual = self.model.tls_options.iter().find(|(name, _)| name == "default");
+        let usual: TlsOptions = usual.map(|(_, it)| it.to_config()).unwrap_or_default();
+        let min_version = if requires_tls13(line) {
+            "VersionTLS13"
+        } else if line.consume_option("ssl-min-ver").is_some() && !usual.min_version.is_empty() {
+            "VersionTLS12"
+        } else {
+            usual.min_version.as_str()
+        };
+        if clients.is_none() && !proxy.is_tcp() && min_version == usual.min_version {
             return None;
         }
         let desired_name = match clients {
             Some(_) => format!("{}-clients", proxy.name()),
             None => format!("{}-tls", proxy.name()),
         };
-        // Named options do not inherit from the default options.
-        let usual = self.model.tls_options.iter().find(|(name, _)| name == "default");
-        let usual: TlsOptions = usual.map(|(_, it)| it.to_config()).unwrap_or_default();
         let mut options = TlsOptions {
             client_auth: clients.unwrap_or_default(),
-            min_version: if requires_tls13(line) {
-                "VersionTLS13".into()
-            } else {
-                usual.min_version
-            },
+            min_version: min_version.to_owned(),
             sni_strict: line.consume_flag("strict-sni"),
             ..TlsOptions::default()
         };
@@ -175,9 +185,6 @@ impl Reader<'_> {
                 &["entryPoints.*.proxyProtocol"],
                 "replace insecure with the load balancer's address in proxyProtocol.trustedIPs",
             );
-        }
-        if requires_tls13(line) {
-            self.model.update_default_tls(|it| it.min_version = "VersionTLS13".into());
         }
         self.import_default_certificate(line);
         let is_strict = |it: &Line| it.peek(0) == "bind" && it.peek_rest(2).contains(&"strict-sni");

@@ -169,3 +169,19 @@ fn set_header_from_a_multi_value_header_is_reported_as_approximated() {
     haproxy("http-response set-header X-A %[hdr(x-b,2)]").line(4, LineOutcome::Close);
     haproxy("http-request set-header X-A %[hdr(host)]").line(4, LineOutcome::Same);
 }
+
+#[test]
+fn haproxy_minimum_tls_version_of_a_bind_applies_only_to_it() {
+    let site = |global: &str, options: &str| {
+        let listen = |name: &str, bind: &str| {
+            format!("listen {name}\n mode http\n bind {bind} ssl crt /c.pem\n server a a:80\n")
+        };
+        let own = listen("own", &format!(":8443 {options}"));
+        let text = format!("global\n {global}\n{}{own}", listen("usual", ":443"));
+        Translation::of("/haproxy.cfg", &[("/haproxy.cfg", &text)]).expect("a translation")
+    };
+    site("", "ssl-min-ver TLSv1.3")
+        .has(&["options: own-tls", "options:\n    own-tls:\n      minVersion: VersionTLS13"]);
+    site("ssl-default-bind-options ssl-min-ver TLSv1.3", "ssl-min-ver TLSv1.2")
+        .has(&["options: own-tls", "own-tls:\n      minVersion: VersionTLS12"]);
+}
