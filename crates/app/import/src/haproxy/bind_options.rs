@@ -169,8 +169,7 @@ impl Reader<'_> {
             }
             Some(_) => {}
             None => {
-                // The key is in the same file or in a sibling `.key` file.
-                let key = self.files.borrow().glob(&format!("{cert}.key")).pop();
+                let key = self.find_key_file(&cert);
                 let (key, span) = (key.unwrap_or_else(|| cert.clone()), line.span.clone());
                 self.model.default_certificate = Some(CertificateFiles { cert, key, span });
             }
@@ -230,11 +229,24 @@ impl Reader<'_> {
     }
 
     fn find_certificate(&mut self, line: &Line, name: &str) -> CertificateFiles {
-        self.find_stored_certificate(name).unwrap_or_else(|| CertificateFiles {
-            cert: self.resolve_crt_path(name).trim_end_matches('/').to_owned(),
-            key: String::new(),
-            span: line.span.clone(),
+        self.find_stored_certificate(name).unwrap_or_else(|| {
+            let cert = self.resolve_crt_path(name).trim_end_matches('/').to_owned();
+            let key = self.find_key_file(&cert).unwrap_or_default();
+            CertificateFiles { cert, key, span: line.span.clone() }
         })
+    }
+
+    /// Returns the `.key` file that HAProxy loads if a certificate file has no key.
+    pub(super) fn find_key_file(&self, cert: &str) -> Option<String> {
+        let files = self.files.borrow();
+        if files.read_untracked(cert).is_some_and(|text| text.contains("PRIVATE KEY")) {
+            return None;
+        }
+        let globals = self.sections.iter().filter(|it| it.kind() == "global");
+        let drops_extension =
+            globals.flat_map(|it| &it.lines).any(|it| it.peek(0) == "ssl-load-extra-del-ext");
+        let stem = cert.strip_suffix(".crt").filter(|_| drops_extension).unwrap_or(cert);
+        Some(format!("{stem}.key")).filter(|path| files.is_file(path))
     }
 
     /// Looks up `@store/name`, or a name in an unnamed `crt-store`.

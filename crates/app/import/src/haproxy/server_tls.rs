@@ -46,7 +46,8 @@ impl Reader<'_> {
         let ca_file = ca_file.filter(|file| is_verified && !file.starts_with('@'));
         tls.root_cas.extend(ca_file.map(|file| resolve_path(&self.ca_base, file)));
         if let Some(file) = certificate.map(|file| resolve_path(&self.crt_base, file)) {
-            tls.certificates.push(TlsCertificate { cert_file: file.clone(), key_file: file });
+            let key_file = self.find_key_file(&file).unwrap_or_else(|| file.clone());
+            tls.certificates.push(TlsCertificate { cert_file: file, key_file });
         }
         match (sni, verify_host) {
             _ if is_verified && crl_file.is_some() => {

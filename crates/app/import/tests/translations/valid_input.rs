@@ -185,3 +185,21 @@ fn haproxy_minimum_tls_version_of_a_bind_applies_only_to_it() {
     site("ssl-default-bind-options ssl-min-ver TLSv1.3", "ssl-min-ver TLSv1.2")
         .has(&["options: own-tls", "own-tls:\n      minVersion: VersionTLS12"]);
 }
+
+#[test]
+fn haproxy_key_beside_any_certificate_is_found() {
+    for (global, key) in [("", "/b.crt.key"), ("ssl-load-extra-del-ext", "/b.key")] {
+        let text = format!(
+            "global\n {global}\nlisten in\n mode http\n bind :443 ssl crt /a.pem crt /b.crt\n \
+             server a a:443 ssl verify none crt /b.crt\n"
+        );
+        let files = [("/haproxy.cfg", text.as_str()), ("/b.crt", ""), (key, "")];
+        let option = format!("keyFile: {key}");
+        Translation::of("/haproxy.cfg", &files).expect("a translation").has(&[
+            "serversTransports:",
+            &option,
+            "tls:",
+            &option,
+        ]);
+    }
+}
