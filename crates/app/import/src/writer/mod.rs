@@ -71,7 +71,15 @@ fn most_common_timeouts(model: &ConfigModel) -> BTreeMap<RuleProtocol, YamlValue
         }
         // Among equally common ones, the first in the file wins.
         let most = counts.iter().rev().max_by_key(|(_, count)| *count);
-        if let Some((limits, _)) = most {
+        // A service without a transport would get a response timeout that it did not have.
+        let has_unlimited_service = model.objects.iter().any(|it| {
+            it.kind == ObjectKind::Service(protocol)
+                && it.body.get("loadBalancer").is_some()
+                && it.transport.is_empty()
+        });
+        if let Some((limits, _)) = most
+            && !(has_unlimited_service && limits.get("responseHeaderTimeout").is_some())
+        {
             usual.insert(protocol, (*limits).clone());
         }
     }

@@ -203,3 +203,13 @@ fn haproxy_key_beside_any_certificate_is_found() {
         ]);
     }
 }
+
+#[test]
+fn backend_without_timeouts_does_not_get_those_of_another() {
+    let text = "listen a\n mode http\n bind :81\n timeout server 5s\n server a a:80\n\
+                listen b\n mode http\n bind :82\n server b b:80\n";
+    Translation::of("/haproxy.cfg", &[("/haproxy.cfg", text)])
+        .expect("a translation")
+        .has(&["serversTransport: a", "responseHeaderTimeout: 5s"])
+        .lacks("\nserversTransport:");
+}
