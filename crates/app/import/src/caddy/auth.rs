@@ -1,12 +1,13 @@
 //! Translates `forward_auth` and `basic_auth`.
 
-use config::dynamic::{BasicAuth, ForwardAuth};
+use config::dynamic::{BasicAuth, ClientTls, ForwardAuth};
 
 use crate::caddy::Reader;
 use crate::caddy::parse::Directive;
 use crate::middleware_steps::{HeaderAction, HeaderChange, HeaderTarget, MiddlewareStep};
 use crate::rule_flattening::FlowEffect;
 use crate::string_template::{RequestVariable, StringTemplate};
+use crate::typed_config::non_default;
 
 impl Reader<'_> {
     /// Translates `forward_auth`. Clients must not be able to spoof the identity headers that it
@@ -21,7 +22,7 @@ impl Reader<'_> {
             self.report.mark_broken(span, "only the first auth server is called", "");
         }
         let server = addresses.first().and_then(|address| self.parse_upstream(line, address));
-        let Some(server) = server.filter(|it| it.url.starts_with("http")) else {
+        let Some(mut server) = server.filter(|it| it.url.starts_with("http")) else {
             self.report.mark_fail_closed(
                 span,
                 "returns 403 for all requests: the auth server has no usable address",
@@ -35,6 +36,7 @@ impl Reader<'_> {
         );
         let uri = line.find_line("uri").map_or("/", |line| line.consume_word(1));
         let (mut copied, mut renamed, mut for_login) = (Vec::new(), Vec::new(), Vec::new());
+        let mut tls = None;
         for inner in line.lines() {
             let words: Vec<&str> = match inner.name() {
                 "uri" | "to" => Vec::new(),
@@ -73,9 +75,12 @@ impl Reader<'_> {
                     self.report.mark_fail_closed(&inner.span, reason, "see forwardAuth.tls");
                     return FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]);
                 }
-                other => {
-                    let reason = format!("the auth server is called without {other:?}");
-                    self.report_approximate(inner, &reason);
+                "transport" => {
+                    tls = self.translate_auth_transport(inner);
+                    Vec::new()
+                }
+                _ => {
+                    self.report_ignored_auth_option(inner);
                     continue;
                 }
             };
@@ -114,9 +119,13 @@ impl Reader<'_> {
             .extend(for_login.iter().map(|(name, value)| header("for-login", name, value.clone())));
         // Keep the headers copied from the auth response.
         for_login.retain(|(name, _)| !copied.iter().any(|it| it.eq_ignore_ascii_case(name)));
+        if tls.is_some() {
+            server.enable_tls();
+        }
         let address = format!("{}{uri}", server.url);
         let options = ForwardAuth {
             address,
+            tls: tls.and_then(non_default),
             trust_forward_header: Some(false),
             auth_response_headers: copied,
             ..Default::default()
@@ -135,6 +144,32 @@ impl Reader<'_> {
             ));
         }
         FlowEffect::Steps(steps)
+    }
+
+    /// Returns the TLS settings for the auth server, if its transport enables TLS.
+    fn translate_auth_transport(&mut self, transport: &Directive) -> Option<ClientTls> {
+        let mut tls: Option<ClientTls> = None;
+        for line in transport.lines() {
+            match line.name() {
+                "tls" => _ = tls.get_or_insert_default(),
+                "tls_insecure_skip_verify" => {
+                    tls.get_or_insert_default().insecure_skip_verify = true
+                }
+                "tls_client_auth" => {
+                    let tls = tls.get_or_insert_default();
+                    tls.cert = line.consume_word(1).to_owned().into();
+                    tls.key = line.consume_word(2).to_owned().into();
+                }
+                _ => self.report_ignored_auth_option(line),
+            }
+            self.report_translated(line, "http.middlewares.*.forwardAuth.tls");
+        }
+        tls
+    }
+
+    fn report_ignored_auth_option(&mut self, line: &Directive) {
+        let reason = format!("the auth server is called without {:?}", line.name());
+        self.report_approximate(line, &reason);
     }
 
     /// Translates a header meant only for the auth server, which may base its decision on it, so

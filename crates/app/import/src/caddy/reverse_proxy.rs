@@ -182,7 +182,7 @@ impl Reader<'_> {
 
 impl Upstream {
     /// Switches the upstream to HTTPS.
-    fn enable_tls(&mut self) {
+    pub(super) fn enable_tls(&mut self) {
         let authority = self.authority.strip_suffix(":443").unwrap_or(&self.authority);
         self.url = format!("https://{authority}");
         self.is_tls = true;

@@ -213,3 +213,17 @@ fn backend_without_timeouts_does_not_get_those_of_another() {
         .has(&["serversTransport: a", "responseHeaderTimeout: 5s"])
         .lacks("\nserversTransport:");
 }
+
+#[test]
+fn caddy_forward_auth_keeps_the_tls_settings_of_its_transport() {
+    let with = |options: &str| {
+        caddy(&format!(
+            "forward_auth auth:9443 {{\n uri /a\n transport http {{\n {options}\n }}\n }}\n reverse_proxy app:80"
+        ))
+    };
+    with("tls_insecure_skip_verify")
+        .has(&["address: https://auth:9443/a", "insecureSkipVerify: true"])
+        .denies_nothing();
+    with("tls_client_auth /c.pem /k.pem").has(&["cert: /c.pem", "key: /k.pem"]);
+    with("dial_timeout 1s").mentions("address: http://auth:9443/a");
+}
