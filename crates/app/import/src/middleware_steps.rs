@@ -94,7 +94,7 @@ impl HeaderChange {
                 }
                 RequestVariable::Client => "x-real-ip",
                 RequestVariable::Cookie(_) => "cookie",
-                RequestVariable::Host => "host",
+                RequestVariable::Host | RequestVariable::Authority => "host",
                 RequestVariable::Scheme => "x-forwarded-proto",
                 _ => return false,
             };
@@ -107,7 +107,11 @@ impl HeaderChange {
     /// is empty.
     fn keeps_client_host(&self) -> bool {
         let is_never_empty = |part: &TemplatePart| {
-            matches!(part, TemplatePart::Text(_) | TemplatePart::Variable(RequestVariable::Host))
+            matches!(
+                part,
+                TemplatePart::Text(_)
+                    | TemplatePart::Variable(RequestVariable::Host | RequestVariable::Authority)
+            )
         };
         let is_replaced = self.action == HeaderAction::Set
             && self.value.unsupported_part().is_none()

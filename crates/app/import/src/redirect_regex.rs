@@ -19,6 +19,7 @@ impl StringTemplate {
                 TemplatePart::Text(text) => to.push_str(&text.replace('$', "$$")),
                 TemplatePart::Variable(RequestVariable::Scheme) => to.push_str("${scheme}"),
                 TemplatePart::Variable(RequestVariable::Host) => to.push_str("${host}"),
+                TemplatePart::Variable(RequestVariable::Authority) => to.push_str("${authority}"),
                 TemplatePart::Variable(RequestVariable::Uri) => to.push_str("${uri}"),
                 TemplatePart::Variable(RequestVariable::Path) => to.push_str("${path}"),
                 TemplatePart::Variable(RequestVariable::Query) => to.push_str("${query}"),
@@ -62,6 +63,7 @@ impl StringTemplate {
             None if uses("host") => r"(?P<host>[^/:]+)(?::\d+)?".to_owned(),
             None => "[^/]+".to_owned(),
         };
+        let host = group("authority", &host);
         let regex = match to.contains("${") {
             true => format!("^{}://{host}{}$", group("scheme", "https?"), group("uri", &rest)),
             false => "^.*$".to_owned(),

@@ -44,6 +44,8 @@ pub(crate) enum RequestVariable {
     Peer,
     /// Without a port.
     Host,
+    /// The `Host` header, with its port if it has one.
+    Authority,
     /// The port that the client connected to.
     Port,
     Scheme,
@@ -113,6 +115,11 @@ impl StringTemplate {
         matches!(&self.0[..], [TemplatePart::Variable(only)] if only == variable)
     }
 
+    /// Returns `true` if the value is the requested host, with or without its port.
+    pub(crate) fn is_host(&self) -> bool {
+        self.is_variable(&RequestVariable::Host) || self.is_variable(&RequestVariable::Authority)
+    }
+
     pub(crate) fn unsupported_part(&self) -> Option<&str> {
         self.0.iter().find_map(|part| match part {
             TemplatePart::Unknown(name) => Some(name.as_str()),
@@ -141,6 +148,7 @@ impl TemplatePart {
             RequestVariable::Client => "{client}".to_owned(),
             RequestVariable::Peer => "{peer}".to_owned(),
             RequestVariable::Host => "{host}".to_owned(),
+            RequestVariable::Authority => "{request.header.Host}".to_owned(),
             RequestVariable::Port => "{port}".to_owned(),
             RequestVariable::Scheme => "{scheme}".to_owned(),
             RequestVariable::Method => "{method}".to_owned(),

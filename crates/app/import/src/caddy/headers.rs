@@ -241,7 +241,7 @@ fn matches_wildcard(header: &str, name: &str) -> bool {
 fn is_sent_by_default(name: &str, value: &StringTemplate) -> bool {
     match name.to_lowercase().as_str() {
         "x-real-ip" | "x-forwarded-for" => value.is_variable(&RequestVariable::Client),
-        "x-forwarded-host" | "host" => value.is_variable(&RequestVariable::Host),
+        "x-forwarded-host" | "host" => value.is_host(),
         "x-forwarded-proto" => value.is_variable(&RequestVariable::Scheme),
         "x-forwarded-port" => value.is_variable(&RequestVariable::Port),
         "connection" | "upgrade" => true,

@@ -28,7 +28,8 @@ pub(super) fn parse_template(text: &str, files: &SourceFiles) -> StringTemplate 
 fn translate_placeholder(name: &str, files: &SourceFiles) -> StringTemplate {
     let name = name.strip_prefix("http.request.").unwrap_or(name);
     let variable = match name {
-        "host" | "hostport" => RequestVariable::Host,
+        "host" => RequestVariable::Host,
+        "hostport" => RequestVariable::Authority,
         "port" => RequestVariable::Port,
         "scheme" => RequestVariable::Scheme,
         "method" => RequestVariable::Method,

@@ -362,7 +362,7 @@ fn is_sent_by_default(name: &str, value: &StringTemplate, bind: &BindAddress) ->
     let scheme = if bind.is_tls { "https" } else { "http" };
     match name.to_lowercase().as_str() {
         "x-real-ip" | "x-forwarded-for" => value.is_variable(&RequestVariable::Client),
-        "x-forwarded-host" => value.is_variable(&RequestVariable::Host),
+        "x-forwarded-host" => value.is_host(),
         "x-forwarded-proto" => {
             value.is_variable(&RequestVariable::Scheme) || value.as_constant() == Some(scheme)
         }

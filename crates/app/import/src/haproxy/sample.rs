@@ -69,7 +69,10 @@ impl SampleExpression {
     fn to_template(&self, bind: &BindAddress) -> Option<StringTemplate> {
         let is_exact = self.converters.is_empty();
         let variable = match self.name.as_str() {
-            "hdr" if self.is_host() && self.only_normalizes() => RequestVariable::Host,
+            "hdr" if self.is_host() && self.only_normalizes() => match self.drops_port() {
+                true => RequestVariable::Host,
+                false => RequestVariable::Authority,
+            },
             "hdr" if is_exact => {
                 match self.argument.split_once(',').unwrap_or((&self.argument, "-1")) {
                     (name, "-1") => RequestVariable::LastRequestHeader(name.to_owned()),

@@ -227,3 +227,11 @@ fn caddy_forward_auth_keeps_the_tls_settings_of_its_transport() {
     with("tls_client_auth /c.pem /k.pem").has(&["cert: /c.pem", "key: /k.pem"]);
     with("dial_timeout 1s").mentions("address: http://auth:9443/a");
 }
+
+#[test]
+fn copy_of_the_host_header_keeps_its_port() {
+    haproxy("http-request set-header X-A %[hdr(host)]").mentions("{request.header.Host}");
+    haproxy("http-request set-header X-A %[hdr(host),host_only]").mentions("{host}");
+    haproxy("http-request redirect location http://www.%[hdr(host)]/").mentions("://([^/]+)");
+    caddy("redir http://{hostport}/new").has(&["://([^/]+)", "http://$1/new"]);
+}
