@@ -32,7 +32,8 @@ impl Reader<'_> {
         let unusable = users_with_unknown_hashes(&users);
         if !unusable.is_empty() {
             let reason = format!("{unusable} cannot log in: the hash format is not supported");
-            self.report.mark_approximate(&line.span, &reason);
+            let hint = "generate entries for the file with: ferrovia hash-password NAME";
+            self.report.mark_broken(&line.span, &reason, hint);
         }
         Some(BasicAuth { users_file: path.into(), ..BasicAuth::default() })
     }

@@ -178,7 +178,7 @@ fn unsupported_htpasswd_hashes_are_reported() {
     let users = "ann:$apr1$a$b:Ann\nbob:$6$a$b\n";
     Translation::of("/n/nginx.conf", &[("/n/nginx.conf", site), ("/n/users", users)])
         .expect("a translation")
-        .line(3, LineOutcome::Close);
+        .line(3, LineOutcome::Missing);
 }
 
 #[test]

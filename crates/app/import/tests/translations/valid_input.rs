@@ -235,3 +235,15 @@ fn copy_of_the_host_header_keeps_its_port() {
     haproxy("http-request redirect location http://www.%[hdr(host)]/").mentions("://([^/]+)");
     caddy("redir http://{hostport}/new").has(&["://([^/]+)", "http://$1/new"]);
 }
+
+#[test]
+fn nginx_user_with_an_unsupported_hash_breaks_the_verdict() {
+    let text =
+        "server { location / { auth_basic a; auth_basic_user_file /users; proxy_pass http://a; } }";
+    let verdict = |users: &str| {
+        let found = Translation::of("/nginx.conf", &[("/nginx.conf", text), ("/users", users)]);
+        found.expect("a translation").import.report.verdict()
+    };
+    assert_eq!(verdict("ann:$6$salt$hash"), import::Verdict::Broken);
+    assert_eq!(verdict("ann:$apr1$salt$hash"), import::Verdict::Works);
+}
