@@ -247,3 +247,13 @@ fn nginx_user_with_an_unsupported_hash_breaks_the_verdict() {
     assert_eq!(verdict("ann:$6$salt$hash"), import::Verdict::Broken);
     assert_eq!(verdict("ann:$apr1$salt$hash"), import::Verdict::Works);
 }
+
+#[test]
+fn simple_import_without_port_80_renews_by_tls_alpn() {
+    let text = "server { listen 443 ssl; server_name a.example; ssl_certificate /le/live/a/c.pem; \
+                location / { proxy_pass http://a; } }";
+    Translation::simple("/nginx.conf", &[("/nginx.conf", text)])
+        .expect("a translation")
+        .mentions("tlsChallenge")
+        .lacks("httpChallenge");
+}

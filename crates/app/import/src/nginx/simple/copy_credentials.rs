@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use config::dynamic::{Middleware, RouterTls, TlsDomain};
-use config::static_config::{Acme, CertificateResolver, DnsChallenge, HttpChallenge};
+use config::static_config::{Acme, CertificateResolver, DnsChallenge, HttpChallenge, TlsChallenge};
 
 use crate::condition::RuleProtocol;
 use crate::model::{CertificateFiles, ConfigModel, sanitize_name, unique_name};
@@ -125,13 +125,16 @@ impl Reader<'_> {
 }
 
 impl ConfigModel {
-    /// Returns the resolver for HTTP-01 challenges, or for a DNS provider.
+    /// Returns the resolver for a DNS provider, or else for HTTP-01. Without port 80, it uses
+    /// TLS-ALPN-01.
     fn ensure_resolver(&mut self, provider: Option<&str>) -> String {
+        let has_web = self.listeners.iter().any(|it| it.name == "web");
         let http = HttpChallenge { entry_point: "web".to_owned(), ..HttpChallenge::default() };
         let dns = |it: &str| DnsChallenge { provider: it.to_owned(), ..DnsChallenge::default() };
         let acme = Some(Acme {
             storage: "/var/lib/ferrovia/acme.json".to_owned(),
-            http_challenge: provider.is_none().then_some(http),
+            http_challenge: (provider.is_none() && has_web).then_some(http),
+            tls_challenge: (provider.is_none() && !has_web).then(TlsChallenge::default),
             dns_challenge: provider.map(dns),
             ..Acme::default()
         });
