@@ -201,7 +201,8 @@ fn write_files(output_dir: &Path, files: &[GeneratedFile]) -> Result<Vec<PathBuf
         let parent = path.parent().unwrap_or(output_dir);
         let problem = |error| format!("{}: {error}", path.display());
         fs::create_dir_all(parent).map_err(problem)?;
-        match file.is_secret {
+        // Any header value, rule or URL of a site may be a credential.
+        match file.is_secret || file.path.starts_with("dynamic/") {
             true => write_secret(path, &file.text).map_err(problem)?,
             false => fs::write(path, &file.text).map_err(problem)?,
         }
@@ -285,6 +286,15 @@ mod tests {
         assert_eq!(mode & 0o007, 0);
         let changed = PACKAGED_CONFIG.replace(":80\"", ":8000\"");
         assert!(write_with(&changed).is_err_and(|it| it.contains("already exists")));
+    }
+
+    #[test]
+    fn other_users_cannot_read_the_files_of_sites() {
+        let output_dir = testkit::temp_dir::TempDir::create("import").expect("a folder");
+        let site =
+            GeneratedFile { path: "dynamic/a.yml".into(), text: "token".into(), is_secret: false };
+        let paths = write_files(&output_dir.0, &[site]).expect("the file is written");
+        assert_eq!(fs::metadata(&paths[0]).expect("a file").permissions().mode() & 0o007, 0);
     }
 
     #[test]
