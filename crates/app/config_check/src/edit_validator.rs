@@ -103,6 +103,7 @@ fn diff_input<'a>(
         explainable,
         configuration: evaluated.configuration(),
         default_transport: &configuration.servers_transport,
+        default_tcp_transport: &configuration.tcp_servers_transport,
         guards: GuardLookup::new(evaluated, configuration),
     }
 }

@@ -127,6 +127,7 @@ impl LoadedSide {
             explainable: &self.explainable,
             configuration: self.evaluated.configuration(),
             default_transport: &self.configuration.servers_transport,
+            default_tcp_transport: &self.configuration.tcp_servers_transport,
             guards: GuardLookup::new(&self.evaluated, &self.configuration),
         }
     }

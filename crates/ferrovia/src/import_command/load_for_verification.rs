@@ -38,12 +38,14 @@ pub(super) fn load_imported_config(
         configuration: nothing.configuration(),
         guards: GuardLookup::new(&nothing, &configuration),
         default_transport,
+        default_tcp_transport: &configuration.tcp_servers_transport,
     };
     let new = DiffInput {
         explainable: &sites.1,
         configuration: evaluated.configuration(),
         guards: GuardLookup::new(&evaluated, &configuration),
         default_transport,
+        default_tcp_transport: &configuration.tcp_servers_transport,
     };
     let changes = compare_with_deadline(&old, &new, Some(Instant::now() + SEARCH_TIMEOUT)).changes;
     let requests = changes.into_iter().map(|change| change.request).collect();

@@ -5,6 +5,7 @@ mod lost_guards;
 use std::process::{Output, Stdio};
 
 use serde_json::Value;
+use testkit::certificates::TestPki;
 use testkit::temp_dir::TempDir;
 
 use crate::binary::ferrovia_command;
@@ -320,4 +321,49 @@ fn tcp_and_udp_routers_with_the_same_name_are_both_compared() {
     let old = namesakes(["one", "two"], "10.0.0.1:1");
     let new = namesakes(["one", "two"], "10.0.0.9:1");
     check("namesakes", (&old, &new), 1, &["    tcp://localhost:80", "    udp://localhost:53"]);
+}
+
+const TCP_WITH_TLS: &str = "tcp:
+  routers: {db: {rule: 'HostSNI(`db.example.com`)', service: db, tls: {}}}
+  services: {db: {loadBalancer: {servers: [{address: '10.0.0.1:5432'}]}}}
+";
+
+#[test]
+fn changed_default_tls_options_of_a_tcp_router_are_reported() {
+    let new = format!("{TCP_WITH_TLS}tls: {{options: {{default: {{minVersion: VersionTLS13}}}}}}");
+    check("tcp-default-options", (TCP_WITH_TLS, &new), 1, &["tls.options.minVersion"]);
+}
+
+#[test]
+fn removed_certificate_of_a_tcp_router_is_reported() {
+    let folder = Folder::new("tcp-certificate", &[("new.yml", TCP_WITH_TLS)]);
+    let mut pki = TestPki::new(folder.0.path());
+    let issued = pki.issue("db.example.com").expect("a certificate");
+    let (certificate, key) = (issued.certificate_path.display(), issued.key_path.display());
+    let tls = format!("tls: {{certificates: [{{certFile: '{certificate}', keyFile: '{key}'}}]}}");
+    folder.0.write("old.yml", format!("{TCP_WITH_TLS}{tls}"));
+    let (out, _) = folder.diff(&["--configFile=static.yml", "old.yml", "new.yml"], 1);
+    assert!(out.contains("db.example.com"), "{out}");
+}
+
+#[test]
+fn changed_default_tcp_transport_is_reported() {
+    let new = format!("{STATIC}tcpServersTransport: {{dialTimeout: 1s}}");
+    let folder = Folder::new("tcp-transport", &[("dynamic.yml", TCP_WITH_TLS), ("new.yml", &new)]);
+    let (out, _) = folder.diff(&["static.yml", "new.yml"], 1);
+    assert!(out.contains("serversTransport.dialTimeout"), "{out}");
+}
+
+#[test]
+fn changed_script_service_is_reported() {
+    let with = |port: u16| {
+        format!(
+            "http:
+  routers: {{php: {{rule: 'Host(`php.example.com`)', service: files}}}}
+  services:
+    files: {{files: {{root: /, scripts: php}}}}
+    php: {{loadBalancer: {{servers: [{{url: 'fastcgi://10.0.0.1:{port}'}}]}}}}"
+        )
+    };
+    check("scripts", (&with(9000), &with(9001)), 1, &["php@file"]);
 }

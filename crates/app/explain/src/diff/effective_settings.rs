@@ -174,7 +174,11 @@ pub(super) fn to_json(settings: &impl Serialize) -> Value {
 /// The options that refer to other services, in lists and singly.
 const SERVICE_LIST_OPTIONS: [(&str, &str); 3] =
     [("weighted", "services"), ("highestRandomWeight", "services"), ("mirroring", "mirrors")];
-const SERVICE_REF_OPTIONS: [(&str, &str); 3] =
-    [("mirroring", "service"), ("failover", "service"), ("failover", "fallback")];
+const SERVICE_REF_OPTIONS: [(&str, &str); 4] = [
+    ("files", "scripts"),
+    ("mirroring", "service"),
+    ("failover", "service"),
+    ("failover", "fallback"),
+];
 /// Maximum nesting depth of objects. A cycle is a configuration error.
 const DEPTH_MAX: usize = 66;

@@ -24,7 +24,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 use config::dynamic::Configuration;
-use config::static_config::StaticServersTransport;
+use config::static_config::{StaticServersTransport, StaticTcpServersTransport};
 use control::GuardLookup;
 
 pub use self::change::{ChangeKind, RoutingChange};
@@ -42,6 +42,7 @@ pub struct DiffInput<'a> {
     pub configuration: &'a Configuration,
     /// The transport for load balancers that specify none.
     pub default_transport: &'a StaticServersTransport,
+    pub default_tcp_transport: &'a StaticTcpServersTransport,
     pub guards: GuardLookup<'a>,
 }
 

@@ -238,10 +238,14 @@ impl SettingsResolver<'_> {
                 found.and_then(|it| self.input.explainable.runtime.tcp_middlewares.get(&it));
             *middleware = found.map(|info| to_json(&info.settings)).unwrap_or_default();
         }
-        if let Some(options) = value.pointer_mut("/tls/options") {
-            let named = options.as_str().map(|it| qualify(it, name).into_owned());
-            let found = named.and_then(|it| configuration.tls.options.get(&*it));
-            *options = found.map(to_json).unwrap_or_default();
+        let terminates_tls = value["tls"].is_object() && value["tls"]["passthrough"] != true;
+        if terminates_tls {
+            let options = match value["tls"]["options"].as_str().unwrap_or_default() {
+                "" | "default" => "default".to_owned(),
+                named => qualify(named, name).into_owned(),
+            };
+            let found = configuration.tls.options.get(options.as_str());
+            value["tls"]["options"] = to_json(&found.cloned().unwrap_or_default());
         }
         value["service"] = self.resolve_service(&value["service"], name, DEPTH_MAX).value.clone();
         value
@@ -277,11 +281,15 @@ impl SettingsResolver<'_> {
                 *child = self.resolve_service(child, &name, depth - 1).value_or_id();
             }
         }
-        if let Some(transport) = value.pointer_mut("/loadBalancer/serversTransport") {
+        if self.transport == ListenerProtocol::Tcp
+            && let Some(balancer) = value.get_mut("loadBalancer")
+        {
             let transports = &self.input.configuration.tcp.servers_transports;
-            let named = transport.as_str().map(|it| qualify(it, &name).into_owned());
-            let found = named.and_then(|it| transports.get(&*it));
-            *transport = found.map(to_json).unwrap_or_default();
+            let transport = match balancer["serversTransport"].as_str().unwrap_or_default() {
+                "" | "default@internal" => to_json(self.input.default_tcp_transport),
+                named => transports.get(&*qualify(named, &name)).map(to_json).unwrap_or_default(),
+            };
+            balancer["serversTransport"] = transport;
         }
         let interned = Rc::new(self.interner.intern(value));
         self.service_cache.borrow_mut().insert(name.into_owned(), Rc::clone(&interned));

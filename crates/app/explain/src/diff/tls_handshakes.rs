@@ -1,16 +1,18 @@
 //! Compares the TLS options and certificates selected for each SNI name.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use config::dynamic::TlsOptions;
 use routing::EntryPointRoutes;
+use routing::layer4::{ConnectionRouteMatch, TcpTlsMode};
 use tls::{CertificateInfo, ServerConfigSelection};
 
 use super::entry_points::EntryPointPair;
 use super::{ChangeKind, DiffInput, RoutingChange};
 use crate::ExplainRequest;
+use crate::layer4::Client;
 
 /// The TLS handshakes of an entry point on both sides.
 pub(super) struct HandshakeComparison<'a> {
@@ -116,6 +118,13 @@ impl<'a> HandshakeComparison<'a> {
         match (self.routes.0.https.may_match_host(name), self.routes.1.https.may_match_host(name)) {
             _ if old.options.is_some() != new.options.is_some() => true,
             (true, true) => true,
+            (false, false)
+                if old.certificate != new.certificate
+                    && has_terminating_tcp_router(self.routes.0, name)
+                    && has_terminating_tcp_router(self.routes.1, name) =>
+            {
+                true
+            }
             // A client that sends this name may still request another host.
             (false, false) => old.options_name() != new.options_name(),
             // An added or removed host is reported as a router change.
@@ -131,6 +140,13 @@ fn selected_options(routes: &EntryPointRoutes, name: &str) -> Option<Arc<str>> {
         ServerConfigSelection::Options { name, .. } => Some(name),
         ServerConfigSelection::Refused(_) => None,
     }
+}
+
+/// Returns `true` if a TCP router serves the certificate for this name.
+fn has_terminating_tcp_router(routes: &EntryPointRoutes, name: &str) -> bool {
+    let client = Client::with_tls(Ipv4Addr::LOCALHOST.into(), name, Vec::new());
+    let ConnectionRouteMatch::Tcp(route) = client.match_route(routes) else { return false };
+    matches!(route.tls_mode, TcpTlsMode::Ended(_))
 }
 
 /// Returns the names for which a side has certificates.

@@ -90,6 +90,7 @@ impl Read {
             explainable: &self.site,
             configuration: self.evaluated.configuration(),
             default_transport: &plane.static_configuration().servers_transport,
+            default_tcp_transport: &plane.static_configuration().tcp_servers_transport,
             guards: GuardLookup::new(&self.evaluated, plane.static_configuration()),
         }
     }
