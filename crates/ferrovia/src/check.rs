@@ -1,5 +1,6 @@
 //! `ferrovia check`: validates the whole configuration without starting the proxy.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use command_line::Arguments;
@@ -14,9 +15,16 @@ pub(crate) fn run(args: &Arguments) -> ExitCode {
         Err(problem) => return crate::report_usage_error(args, &problem),
     };
     // The static configuration reports operands that are not input files.
-    let (named, mut rest) = InputFiles::classify(&args.operands);
+    let (mut named, mut rest) = InputFiles::classify(&args.operands);
     rest.extend_from_slice(&args.static_flags);
-    if !named.has_provider_files() {
+    if let Some(file) = args.value("configFile").map(PathBuf::from)
+        && !named.static_configs.is_empty()
+        && !named.static_configs.contains(&file)
+    {
+        named.static_configs.insert(0, file);
+    }
+    // As the service, the command would check only the service's configuration.
+    if !named.has_provider_files() && named.static_configs.len() <= 1 {
         let file = named.static_configs.last();
         let file = file.map(|file| format!("--configFile={}", file.display()));
         run_as_service::reexec_as_service(

@@ -8,7 +8,7 @@ use config::parse::{self, FileFormat};
 use kubernetes::Manifests;
 
 /// Input files, grouped by kind.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InputFiles {
     /// Compose and stack files.
     pub(crate) compose: Vec<PathBuf>,

@@ -1,5 +1,6 @@
 //! Runs all checks and renders their findings.
 
+use std::collections::HashSet;
 use std::time::SystemTime;
 
 use config::decode_dynamic::ConfigObjectKind;
@@ -32,8 +33,31 @@ pub struct CheckReport {
 }
 
 impl CheckReport {
-    /// Checks the named files, with the static configuration that `flags` select.
+    /// Checks the named files with each static configuration among them, or else with the one that
+    /// `flags` select.
     pub fn new(input_files: InputFiles, flags: Vec<String>) -> Self {
+        let reports = input_files.static_configs.iter().map(|file| {
+            let files = InputFiles { static_configs: vec![file.clone()], ..input_files.clone() };
+            Self::for_one_config(files, flags.clone())
+        });
+        let merged = reports.reduce(Self::merge);
+        merged.unwrap_or_else(|| Self::for_one_config(input_files, flags))
+    }
+
+    fn merge(mut self, mut other: Self) -> Self {
+        // Both may read the same dynamic configuration.
+        let known: HashSet<String> = self.diagnostics.iter().map(ToString::to_string).collect();
+        other.diagnostics.retain(|it| !known.contains(&it.to_string()));
+        self.diagnostics.append(&mut other.diagnostics);
+        diagnostic_output::sort(&mut self.diagnostics);
+        other.assumed_objects.retain(|it| !self.assumed_objects.contains(it));
+        self.assumed_objects.append(&mut other.assumed_objects);
+        self.target.source_name.extend([", ", other.target.source_name.as_str()]);
+        self.object_counts.clear();
+        self
+    }
+
+    fn for_one_config(input_files: InputFiles, flags: Vec<String>) -> Self {
         let service = SystemdUnit::for_current_process();
         let (mut target, loaded) = CheckTarget::load(input_files, flags);
         let LoadedStaticConfig { configuration, source, mut diagnostics } = loaded;

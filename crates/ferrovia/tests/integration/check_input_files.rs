@@ -262,3 +262,15 @@ fn one_file_may_hold_the_static_and_the_dynamic_configuration() {
     let texts = ["\"http\" belongs to the dynamic configuration"];
     check(&[("all.yml", text), ("other.yml", other)], &["--configFile=other.yml"], 0, &texts);
 }
+
+#[test]
+fn every_static_configuration_is_checked() {
+    let files = [
+        ("bad.yml", "entryPoints: {web: {address: nonsense}}"),
+        ("good.yml", "entryPoints: {web: {address: ':80'}}"),
+    ];
+    check(&files, &["good.yml"], 0, &[]);
+    check(&files, &["bad.yml", "good.yml"], 1, &["nonsense", "good.yml"]);
+    check(&files, &["good.yml", "bad.yml"], 1, &["nonsense"]);
+    check(&files, &["--configFile=bad.yml", "good.yml"], 1, &["nonsense"]);
+}
