@@ -4,6 +4,7 @@ mod borrowing;
 mod cluster_inputs;
 mod handle;
 mod name_conflicts;
+mod protection;
 mod restore;
 mod status;
 #[cfg(test)]
@@ -416,10 +417,7 @@ impl ControlLoop {
         self.generation = generation;
         self.resolver.register_endpoints(&evaluated.compiled.endpoints, RESOLVE_TIMEOUT).await;
         self.address_lists().wait_for_new_sources().await;
-        protected_files::protect_dynamic_paths(
-            &evaluated,
-            self.updates.values().cloned().collect(),
-        );
+        let evaluated = self.protect_files(evaluated, &whole).await?;
         self.publisher.prepare(&evaluated.runtime);
         self.publisher.publish(Arc::clone(&evaluated.compiled.snapshot));
         let compiled = &evaluated.compiled;

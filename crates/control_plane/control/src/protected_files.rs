@@ -10,8 +10,10 @@ use config::dynamic::{Configuration, Middleware};
 use config::load_static::StaticConfigSource;
 use config::secret_resource_refs::{LocalResource, StringOptionKind};
 use config::static_config::StaticConfiguration;
+use exchange::WatchedPath;
 use provider_api::{MergedProviderConfig, without_invalid_objects};
 use serde_json::Value;
+use static_files::page_file;
 use static_files::protected::{self, ProtectedPath};
 
 use crate::evaluate::EvaluatedConfig;
@@ -78,6 +80,27 @@ pub fn protect_dynamic_paths(
         }));
         paths
     });
+}
+
+/// Returns `true` if a middleware names a protected file as its page.
+///
+/// Middlewares load their pages before [`protect_dynamic_paths`] can list the secrets of the same
+/// configuration. The caller must then evaluate it again.
+pub(crate) async fn has_protected_page(evaluated: &EvaluatedConfig) -> bool {
+    let sources = evaluated.compiled.watched_sources.iter().map(|(_, source)| source);
+    let pages: Vec<WatchedPath> = sources
+        .filter(|source| page_file::is_page_option(source.option_name))
+        .map(|source| source.location.clone())
+        .collect();
+    if pages.is_empty() {
+        return false;
+    }
+    let check = tokio::task::spawn_blocking(move || {
+        pages
+            .iter()
+            .any(|it| matches!(it, WatchedPath::File(path) if page_file::is_protected(path)))
+    });
+    check.await.unwrap_or(true)
 }
 
 /// Logs elsewhere may be published on purpose.

@@ -175,6 +175,9 @@ impl ExportedProviderConfig {
             let files = files(middleware);
             let changed = middleware.visit_references(&mut |mut reference| {
                 if let Some(file) = export_key(&reference).and_then(|name| files.get(&name)) {
+                    if static_files::page_file::is_page_option(reference.path) {
+                        static_files::page_file::allow_copy(file);
+                    }
                     reference.set_file(&file.to_string_lossy());
                 }
             });

@@ -12,6 +12,7 @@
 //! - Sending large files: `file_body.rs`, `crates/data_plane/proxy/src/http1/splice.rs`
 //! - Files that are never served: `crates/control_plane/control/src/protected_files.rs` lists them,
 //!   and `protected.rs` checks each opened file; also `hidden.rs` and `php_scripts.rs`
+//! - The same rules for the pages of middlewares: `page_file.rs`
 
 mod cache;
 mod etag;
@@ -23,6 +24,7 @@ mod last_modified;
 mod listing;
 mod lookup_error;
 mod media_types;
+pub mod page_file;
 mod php_scripts;
 mod precompressed;
 pub mod protected;

@@ -12,6 +12,7 @@ use exchange::{
 };
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
+use static_files::page_file;
 
 use crate::parse_status;
 
@@ -44,11 +45,7 @@ impl Maintenance {
         let parse = move |content: io::Result<Bytes>, _: Option<&Bytes>, _: &mut Vec<String>| {
             content.map_err(|error| format!("filename: {name}: {error}"))
         };
-        let page = context.load_and_watch(
-            "filename",
-            WatchedPath::File(it.filename.as_str().into()),
-            parse,
-        )?;
+        let page = page_file::load_and_watch("filename", &it.filename, context, parse)?;
         let trigger_exists = match it.trigger_filename.as_str() {
             "" => None,
             file => {

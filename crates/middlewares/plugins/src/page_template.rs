@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::io;
 
 use bytes::Bytes;
-use exchange::{MiddlewareBuildContext, Reloadable, Response, WatchedPath};
+use exchange::{MiddlewareBuildContext, Reloadable, Response};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
+use static_files::page_file;
 use template::{Template, TemplateData};
 use util::html;
 
@@ -53,7 +54,7 @@ pub(crate) fn load_and_watch(
         PageTemplate::new(&name, &text, fields)
             .map_err(|error| format!("{option}: {name}: {error}"))
     };
-    context.load_and_watch(option, WatchedPath::File(file.into()), parse).map(Some)
+    page_file::load_and_watch(option, file, context, parse).map(Some)
 }
 
 impl PageTemplate {

@@ -14,6 +14,7 @@ use config::secret_resource_refs::{Account, DEFAULT_GEOIP_DATABASE, FilePath, Lo
 use config::users_file::{UsersFileFormat, user_lines};
 use exchange::{MiddlewareFactory, WatchedPath};
 use routing::split_name;
+use static_files::page_file;
 
 use super::{
     CLOSED_SUFFIX, ExportedConfig, ExportedFileVersions, ExportedProviderConfig, SHARED_PROVIDER,
@@ -203,6 +204,7 @@ impl<'a> FileEmbedder<'a> {
 
     fn embed_middleware(&mut self, middleware: &mut Arc<Middleware>) {
         self.inline_middleware_files(middleware);
+        self.withhold_protected_pages(middleware);
         middleware.visit_references(&mut |reference| {
             let (Some(name), Some(outside)) = (export_key(&reference), reference.local_resource())
             else {
@@ -218,6 +220,22 @@ impl<'a> FileEmbedder<'a> {
             };
             self.contents.extend(content.map(|content| (name, content)));
         });
+    }
+
+    /// Makes a protected page a missing one, because other nodes trust their copy of a page.
+    fn withhold_protected_pages(&mut self, middleware: &mut Arc<Middleware>) {
+        let changed = middleware.visit_references(&mut |mut reference| {
+            if let Some(LocalResource::File(file)) = reference.local_resource()
+                && page_file::is_page_option(reference.path)
+                && page_file::is_protected(Path::new(file))
+            {
+                self.file_versions.record(Path::new(file));
+                reference.set_file(WITHHELD_PAGE);
+            }
+        });
+        if let Some(changed) = changed {
+            *middleware = Arc::new(changed);
+        }
     }
 
     /// Bundles all files of a rules directory into one.
@@ -297,6 +315,9 @@ impl<'a> FileEmbedder<'a> {
         fs::read(file).inspect_err(|_| self.missing.push(file.to_owned()))
     }
 }
+
+/// A path that no node can open.
+const WITHHELD_PAGE: &str = "/dev/null/protected-file";
 
 const CERTIFICATE: &str = "CERTIFICATE";
 

@@ -3,7 +3,8 @@
 use std::io;
 
 use bytes::Bytes;
-use exchange::{MiddlewareBuildContext, Reloadable, WatchedPath};
+use exchange::{MiddlewareBuildContext, Reloadable};
+use static_files::page_file;
 use util::html;
 
 use super::challenge::NO_SCRIPT_WAIT_SECONDS;
@@ -47,7 +48,7 @@ impl ChallengePage {
             let text = String::from_utf8_lossy(&content);
             Self::new(&text).map_err(|error| format!("page: {name}: {error}"))
         };
-        context.load_and_watch("browserCheck.page", WatchedPath::File(file.into()), parse)
+        page_file::load_and_watch("browserCheck.page", file, context, parse)
     }
 
     fn new(text: &str) -> Result<Self, String> {

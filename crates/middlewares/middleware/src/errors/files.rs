@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::io;
 
 use bytes::Bytes;
-use exchange::{MiddlewareBuildContext, Reloadable, Response, WatchedPath};
+use exchange::{MiddlewareBuildContext, Reloadable, Response};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
+use static_files::page_file;
 use telemetry::RequestId;
 
 use crate::content_type::sniff;
@@ -37,10 +38,12 @@ pub(super) fn load_pages(
         if let Some(page) = by_path.get(&path) {
             return Ok((original, page.clone()));
         }
-        let location = WatchedPath::File(path.clone().into());
         let name = path.clone();
-        let page =
-            context.load_and_watch("errors.file", location, move |content, before, faults| {
+        let page = page_file::load_and_watch(
+            "errors.file",
+            &path,
+            context,
+            move |content, before, faults| {
                 Ok(match parse_page(&name, content) {
                     Ok(page) => page,
                     Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -49,7 +52,8 @@ pub(super) fn load_pages(
                         before.cloned().flatten()
                     }
                 })
-            })?;
+            },
+        )?;
         by_path.insert(path, page.clone());
         Ok((original, page))
     });
@@ -58,7 +62,6 @@ pub(super) fn load_pages(
 
 fn parse_page(path: &str, content: io::Result<Bytes>) -> io::Result<Option<Page>> {
     let bytes = content?;
-    static_files::protected::check(path)?;
     if bytes.len() > PAGE_BYTES_MAX {
         return Err(io::Error::other("larger than 1 MiB"));
     }
