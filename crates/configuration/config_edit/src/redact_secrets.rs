@@ -194,7 +194,14 @@ pub(super) struct VisitedScalar<'a, 'n> {
     schema_position: SchemaPosition<'a>,
 }
 
-impl VisitedScalar<'_, '_> {
+impl<'n> VisitedScalar<'_, 'n> {
+    /// Returns the text and the mask of each account, if this is a list of them in one string.
+    pub(super) fn accounts(&self) -> Vec<(&'n str, String)> {
+        let accounts = self.schema_position.split_accounts(self.text).unwrap_or_default();
+        let with_mask = |text: &'n str| Some((text, self.schema_position.item().mask(text)?));
+        accounts.into_iter().filter_map(with_mask).collect()
+    }
+
     fn mask(&self) -> Option<String> {
         self.schema_position.mask(self.text)
     }

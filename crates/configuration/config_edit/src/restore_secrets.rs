@@ -119,6 +119,8 @@ struct MaskedScalar<'n> {
     list_lengths: Vec<usize>,
     text: &'n str,
     source_position: Source,
+    /// `text` is one entry of a list that is written as one string.
+    is_entry: bool,
 }
 
 /// Scalars by option and mask, each group in the order of its paths. Within a group they differ
@@ -171,8 +173,8 @@ impl<'a> Restorer<'a> {
             // A literal `***` in the old text is not a secret, and is left unchanged.
             let secret = self.secrets.as_ref()?.scalars.get(&origin.source_position)?;
             let raw = &self.old_text[secret.range.clone()];
-            let written =
-                if raw.contains('\n') { quote_string(origin.text) } else { raw.to_owned() };
+            let needs_quotes = origin.is_entry || raw.contains('\n');
+            let written = if needs_quotes { quote_string(origin.text) } else { raw.to_owned() };
             Some((
                 Splice::new(range.clone(), written),
                 Splice::new(range, quote_string(origin.text)),
@@ -260,8 +262,20 @@ fn group_masked_scalars<'n>(
                     list_lengths: scalar.list_lengths.to_vec(),
                     text: scalar.text,
                     source_position: scalar.source_position,
+                    is_entry: false,
                 },
             );
+        }
+        // The accounts of one string may come back as the items of a list.
+        let accounts = if secret.is_some() { scalar.accounts() } else { Vec::new() };
+        for (index, (text, mask)) in accounts.into_iter().enumerate() {
+            groups.entry((key_names(scalar.path), mask)).or_default().push(MaskedScalar {
+                path: [scalar.path, &[KeyPathSegment::Index(index)]].concat(),
+                list_lengths: scalar.list_lengths.to_vec(),
+                text,
+                source_position: scalar.source_position,
+                is_entry: true,
+            });
         }
     });
     groups

@@ -289,7 +289,7 @@ http:
     eventually("the new entry", || desk.file("r.yml").contains("- 10.0.0.3"));
     assert!(desk.file("r.yml").contains("- 10.0.0.2"));
 
-    // One mask hides both users, so they cannot become entries of a list.
+    // A string with masks stays one field.
     desk.browser.wait_for_text("No unsaved changes.");
     desk.open("editor/http/middlewares/login%40file");
     desk.browser.wait_for("document.querySelector('.field[title=\"basicAuth.users\"]')?.tagName");

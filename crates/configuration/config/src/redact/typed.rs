@@ -55,6 +55,7 @@ pub struct SchemaPosition<'a> {
     /// The same position in the static configuration, which may be in a file of the file provider.
     static_options: Option<&'a OptionTree>,
     is_root: bool,
+    is_item: bool,
     /// The type that applies to everything at and below this position, whatever its shape.
     inherited_role: Option<StringOptionKind>,
     /// The key names a credential header, or an object.
@@ -69,6 +70,7 @@ impl<'a> SchemaPosition<'a> {
             options: Some(options),
             static_options: None,
             is_root: true,
+            is_item: false,
             inherited_role: None,
             has_secret_name: false,
             is_secret_header: false,
@@ -84,6 +86,7 @@ impl<'a> SchemaPosition<'a> {
         Self {
             options: self.options.map(OptionTree::item),
             static_options: self.static_options.map(OptionTree::item),
+            is_item: true,
             inherited_role: self.secret_role(),
             ..self
         }
@@ -110,6 +113,7 @@ impl<'a> SchemaPosition<'a> {
             options: options.or_else(|| self.options?.nearest_child(key)),
             static_options,
             is_root: false,
+            is_item: false,
             inherited_role: if is_secret {
                 Some(StringOptionKind::Secret)
             } else {
@@ -122,6 +126,10 @@ impl<'a> SchemaPosition<'a> {
 
     /// Returns the mask for a scalar, or `None` if it is not secret.
     pub fn mask(self, text: &str) -> Option<String> {
+        if let Some(accounts) = self.split_accounts(text) {
+            let masks = accounts.iter().map(|it| self.item().mask(it).unwrap_or_default());
+            return Some(masks.collect::<Vec<_>>().join(","));
+        }
         let role =
             self.secret_role().or(self.options.map(|it| it.role)).unwrap_or(StringOptionKind::Free);
         let is_secret = match role {
@@ -148,6 +156,15 @@ impl<'a> SchemaPosition<'a> {
             return Some(MASK.to_owned());
         }
         mask_credentials(text)
+    }
+
+    /// Returns the entries of a list of accounts that is written as one string with commas, or
+    /// `None` for any other scalar.
+    pub fn split_accounts(self, text: &str) -> Option<Vec<&str>> {
+        let is_list =
+            !self.is_item && self.options.is_some_and(|it| it.kind == Some(OptionKind::List));
+        (is_list && self.secret_role() == Some(StringOptionKind::Account) && text.contains(','))
+            .then(|| text.split(',').map(str::trim).collect())
     }
 
     fn secret_role(self) -> Option<StringOptionKind> {

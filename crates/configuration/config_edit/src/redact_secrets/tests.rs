@@ -53,6 +53,23 @@ fn secrets_are_found_in_any_yaml_spelling() {
 }
 
 #[test]
+fn users_in_one_string_are_redacted_and_restored_one_by_one() {
+    let with_users = |users: &str| middleware(&format!("basicAuth: {{users: {users}}}"));
+    let redact = |text: &str| redact_text(text, FileFormat::Yaml, &DYNAMIC_SCHEMA);
+    let old = with_users("'ann:s3cret1, kim:s3cret2,s3cret3,'");
+    check(&old, FileFormat::Yaml);
+    assert_eq!(redact(&old), with_users(r#""ann:***,kim:***,***,""#));
+    let restore = |users: &str| {
+        restore_secret_values(&with_users(users), &old, "a", FileFormat::Yaml, &DYNAMIC_SCHEMA).ok()
+    };
+    assert_eq!(restore("['kim:***', 'tom:a']"), Some(with_users(r#"["kim:s3cret2", 'tom:a']"#)));
+    assert_eq!(restore("'ann:***'"), Some(with_users(r#""ann:s3cret1""#)));
+    assert_eq!(restore("['tom:***']"), None);
+    // An item of a list is one account, whatever it contains.
+    assert_eq!(redact(&with_users("['ann:a,s3cret:b']")), with_users(r#"["ann:***"]"#));
+}
+
+#[test]
 fn secrets_are_found_in_any_toml_spelling() {
     for text in [
         "[http.middlewares.visible.oidc]\nclientSecret = '''\ns3cret\ns3cret'''\n",
