@@ -97,8 +97,11 @@ impl SeriesIdentity {
             Scope::Middleware => {
                 vec![SeriesOwner::EntryPoint(first), SeriesOwner::Middleware(second)]
             }
-            // A parent router's service is a placeholder that never exists.
-            Scope::Router if second.strip_suffix("-muxer") == Some(&*first) => {
+            // The service of a parent router or a closed router is a placeholder that never exists.
+            Scope::Router
+                if second.strip_suffix("-muxer") == Some(&*first)
+                    || second.ends_with("@internal") =>
+            {
                 vec![SeriesOwner::Router(first)]
             }
             Scope::Router => vec![SeriesOwner::Router(first), SeriesOwner::Service(second)],

@@ -228,16 +228,18 @@ fn series_created_and_removed_between_scrapes_expires() {
 }
 
 #[test]
-fn parent_router_series_is_kept_without_a_service() {
+fn series_of_parent_and_closed_routers_are_kept_without_a_service() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
     let mut recorder = registry.new_recorder();
     registry.set_live_owners(live(&[SeriesOwner::Router("r@file".into())]));
     for count in 1..5 {
-        recorder.record_router(&"r@file".into(), &"r@file-muxer".into(), &turn(&headers));
+        for service in ["r@file-muxer", "closed@internal"] {
+            recorder.record_router(&"r@file".into(), &service.into(), &turn(&headers));
+        }
         let page = read(&registry, &reader);
-        assert_eq!(page.sum("traefik_router_requests_total", &[]), f64::from(count));
+        assert_eq!(page.sum("traefik_router_requests_total", &[]), f64::from(2 * count));
     }
 }
 
