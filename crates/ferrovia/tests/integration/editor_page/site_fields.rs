@@ -146,3 +146,18 @@ fn phone_shows_the_removal_of_access_control_before_it_saves() {
     desk.press("Save");
     desk.browser.wait_for_text("Add another");
 }
+
+#[test]
+fn new_address_keeps_the_meaning_of_a_scalar_tls_option() {
+    for (written, expected) in [("true", "own"), ("false", "none"), ("", "none")] {
+        let file = SHOP.replace("priority: 7", &format!("tls: {written}"));
+        let Some(mut desk) = start(&file) else { return };
+        desk.reopen_site("r");
+        assert_eq!(desk.browser.evaluate("document.querySelector('[name=https]').value"), expected);
+        desk.fill("Domain names", "store.localhost");
+        desk.save_site();
+        let file = desk.file("r.yml");
+        assert!(file.contains("store.localhost"), "{file}");
+        assert_eq!(file.contains("tls:"), expected == "own", "{file}");
+    }
+}

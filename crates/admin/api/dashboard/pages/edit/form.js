@@ -162,6 +162,13 @@ export function member(node, key) {
   return found === undefined ? undefined : node[found];
 }
 
+/** Returns a router's `tls` section, or `undefined` if TLS is off. A file may have a boolean there. */
+export function tlsOf(router) {
+  const tls = member(router, "tls") ?? undefined;
+  if (typeof tls !== "string") return tls;
+  return /^(false|f|0)$/i.test(tls) ? undefined : {};
+}
+
 /** A field by the type of its option. `now` gives its value, `undefined` if it is empty. */
 function fieldOf({ path, label, old, option, lists, changed }) {
   const type = option?.type ?? "";

@@ -9,7 +9,7 @@ import { ask, call, schema } from "./calls.js";
 import { elsewhere } from "./elsewhere.js";
 import { liftedLimits } from "./emptied-options.js";
 import { field, input, proposals } from "./fields.js";
-import { form, member } from "./form.js";
+import { form, member, tlsOf } from "./form.js";
 import { checkUnchanged, panel, sentence } from "./panel.js";
 
 const KNOWN_MAX = 500;
@@ -172,7 +172,7 @@ function changeable(known) {
 
 /** Whether a router answers HTTPS, and where its certificate is from. */
 export function https(value, person, changed) {
-  const tls = member(value, "tls");
+  const tls = tlsOf(value);
   const resolver = member(tls, "certResolver");
   const old = tls === undefined ? "none" : resolver ? `by ${resolver}` : "own";
   const resolvers = new Set([...(person.resolvers ?? []), ...(resolver ? [resolver] : [])]);
@@ -194,6 +194,8 @@ export function https(value, person, changed) {
       if (now === "none") return { set: [], gone: [["tls"]] };
       if (now === "own" && old === "none") return { set: [{ path: ["tls"], value: {} }], gone: [] };
       if (now === "own") return { set: [], gone: [["tls", "certResolver"]] };
+      if (typeof member(value, "tls") === "string")
+        return { set: [{ path: ["tls"], value: { certResolver: now.slice(3) } }], gone: [] };
       return { set: [{ path: ["tls", "certResolver"], value: now.slice(3) }], gone: [] };
     },
   };

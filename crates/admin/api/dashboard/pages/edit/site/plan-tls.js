@@ -1,7 +1,7 @@
 // @ts-check
 // Plans the `tls` section of a site's routers.
 
-import { member } from "../form.js";
+import { member, tlsOf } from "../form.js";
 import { hasCertificate } from "./catalog.js";
 import { isSame } from "./draft.js";
 import { ANY_HOST, InputError } from "./hostnames.js";
@@ -22,8 +22,8 @@ export const isIntranetHost = (host) =>
  */
 export function planTls(draft) {
   const { site, values, catalog, person, address, oldAddress } = draft;
-  const old = member(site?.router.value, "tls");
-  if (!draft.isChanged("https", "address")) return old;
+  const written = member(site?.router.value, "tls");
+  if (!draft.isChanged("https", "address")) return written;
   const defaults = catalog.secure?.http?.tls;
   const isInherited = values.https === "inherited";
   const certResolver = isInherited
@@ -40,7 +40,8 @@ export function planTls(draft) {
       `A certificate for \`${wildcard}\` needs a DNS provider, and \`${certResolver}\` has none.`,
       "https",
     );
-  if (isInherited) return old;
+  if (isInherited) return written;
+  const old = tlsOf(site?.router.value);
   const hasOwnDomains = isSame(member(old, "domains"), domainsOf(oldAddress?.hosts));
   const kept = Object.entries(old ?? {}).filter(
     ([key]) => !/^certResolver$/i.test(key) && !(hasOwnDomains && /^domains$/i.test(key)),

@@ -4,7 +4,7 @@
 import { h, write } from "../../../dom.js";
 import { page } from "../../../parts.js";
 import { field, input, proposals, select } from "../fields.js";
-import { member } from "../form.js";
+import { member, tlsOf } from "../form.js";
 import { fullName, hasCertificate, localName } from "./catalog.js";
 import { exemptionFields } from "./exemption-fields.js";
 import { ACCESS_CONTROLS, FEATURES } from "./features.js";
@@ -270,7 +270,7 @@ function targetFields(context) {
 
 /** @param {FormContext} context */
 function httpsFields({ site, catalog: { plain, secure }, person }) {
-  const tls = member(site?.router.value, "tls");
+  const tls = tlsOf(site?.router.value);
   const resolver = member(tls, "certResolver");
   const current = tls === undefined ? "none" : resolver ? `resolver:${resolver}` : "own";
   const sources = [

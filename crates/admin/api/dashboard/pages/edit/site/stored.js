@@ -3,7 +3,7 @@
 
 import { get } from "../../../api.js";
 import { ask } from "../calls.js";
-import { member } from "../form.js";
+import { member, tlsOf } from "../form.js";
 import { locate, read } from "../object.js";
 import { fullName, localName, lookUp, runtimeNames, withFeature } from "./catalog.js";
 import { FEATURES } from "./features.js";
@@ -220,7 +220,7 @@ export async function loadSite(id, catalog, signal) {
   }
   const hasOwnScheme = redirect && /^to-https(-\d+)?$/.test(first);
   const redirectScheme = hasOwnScheme ? await objects.owned("middlewares", first) : undefined;
-  const inheritsTls = running.some(({ tls }) => tls) && member(router.value, "tls") === undefined;
+  const inheritsTls = running.some(({ tls }) => tls) && !tlsOf(router.value);
   const [target] = await lookUp("services", listAt(router.value, "service"), signal);
   const serviceMiddlewares = target?.middlewares ?? [];
   const [login, exempt] = gates;
