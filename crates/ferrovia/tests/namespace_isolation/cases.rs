@@ -371,3 +371,15 @@ fn another_namespaces_prefix_does_not_raise_an_exact_path_above_a_guard() {
         ]));
     }
 }
+
+#[test]
+fn client_certificates_that_arrive_after_a_route_make_it_guarded() {
+    let sites = cluster(&[
+        public(Slot(5), Api::IngressRoute, APP, "/admin"),
+        Site { backend: Backend::Nested, ..public(SHOP_EU, Api::IngressRoute, APP, "/static") },
+        public(SHOP[1], Api::Gateway, APP, "/"),
+        public(Slot(4), Api::Gateway, "", "/static"),
+    ]);
+    let default = DefaultTls { namespace: "shop-eu", requires_certificate: true };
+    check(&Cluster { defaults: vec![default], ..sites });
+}

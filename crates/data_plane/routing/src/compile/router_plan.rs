@@ -2,7 +2,8 @@
 //!
 //! A router is *reusable* if it built without errors or warnings and has no parent or child. It is
 //! reused while its settings, its service and its middlewares are the same objects, and its TLS
-//! options are usable and undisputed. Any other router is *dirty*, and is built as in a first run.
+//! options are usable and undisputed, and have neither begun nor ceased to require client
+//! certificates. Any other router is *dirty*, and is built as in a first run.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -50,6 +51,8 @@ pub(super) struct EntryPointTls {
 pub(super) struct RouterCache {
     settings: ObjectMap<Arc<Router>>,
     static_inputs: StaticInputs,
+    /// The TLS options that require client certificates. The index knows their routers as guarded.
+    mutual_tls_options: BTreeSet<String>,
     non_reusable_routers: BTreeSet<String>,
     middleware_use_counts: ObjectMap<i32>,
     /// The routers that later runs have built. A build registers the router's service with its
@@ -93,7 +96,8 @@ impl<'a> RouterPlan<'a> {
             nested.into_iter().filter(|it| routers.contains_key(it)).collect();
         let tree = RouterTree::new(runtime, &nested);
         dirty_routers.extend(nested);
-        let tls = bind_tls_options(input, tls, runtime, &mut dirty_routers);
+        let switched_options = &mutual_tls_options(input) ^ &cache.mutual_tls_options;
+        let tls = bind_tls_options(input, tls, runtime, &switched_options, &mut dirty_routers);
         Self {
             input,
             previous_output: base,
@@ -156,6 +160,7 @@ impl<'a> RouterPlan<'a> {
         RouterCache {
             settings: self.input.configuration.http.routers.clone(),
             static_inputs: static_inputs(self.input),
+            mutual_tls_options: mutual_tls_options(self.input),
             non_reusable_routers,
             middleware_use_counts: self.middleware_use_counts,
             rebuilt_routers: Mutex::default(),
@@ -215,6 +220,11 @@ fn static_inputs(input: &CompileInput<'_>) -> StaticInputs {
     )
 }
 
+fn mutual_tls_options(input: &CompileInput<'_>) -> BTreeSet<String> {
+    let all = input.configuration.tls.options.iter();
+    all.filter(|(_, it)| it.client_auth.is_required()).map(|(name, _)| name.clone()).collect()
+}
+
 /// Adds `delta` to the use counts of a router's service and middlewares.
 fn adjust_use_counts(
     name: &str,
@@ -231,19 +241,20 @@ fn adjust_use_counts(
     }
 }
 
-/// Binds the hosts of all TLS routers to their options. Routers with unusable or disputed options
-/// become dirty.
+/// Binds the hosts of all TLS routers to their options. Routers with unusable, disputed or
+/// switched options become dirty.
 fn bind_tls_options(
     input: &CompileInput<'_>,
     tls: &CompiledTls,
     runtime: &RuntimeStatus,
+    switched_options: &BTreeSet<String>,
     dirty: &mut BTreeSet<String>,
 ) -> Vec<EntryPointTls> {
     let mut bindings: HashMap<&str, (TlsHostBindings<'_>, Vec<&str>)> = HashMap::default();
     for (name, info) in &runtime.routers {
         let Some(router_tls) = &info.router.tls else { continue };
         let options = tls_options::qualified_name(&router_tls.options, name);
-        if tls.options_error(&options).is_some() {
+        if tls.options_error(&options).is_some() || switched_options.contains(&*options) {
             dirty.insert(name.clone());
         }
         for entry_point in &info.entry_points {
