@@ -5,8 +5,8 @@ mod header_filters;
 use std::rc::Rc;
 
 use config::dynamic::{
-    AccessRestriction, FilterRequest, Middleware, RedirectRegex, RedirectScheme, ReplacePath,
-    ReplacePathRegex, Respond, StripPrefix,
+    AccessRestriction, FilterRequest, Middleware, Named, RedirectRegex, RedirectScheme,
+    ReplacePath, ReplacePathRegex, Respond, StripPrefix,
 };
 
 use crate::condition::{Condition, RuleProtocol};
@@ -277,6 +277,12 @@ impl MiddlewareStep {
     ) -> Option<Self> {
         let (regex, replacement) = to.to_redirect_regex(false)?;
         Some(Self::redirect_regex(desired_name, &regex, &replacement, is_permanent, span))
+    }
+
+    /// Redirects with 303, after which a client sends GET. Returns `None` if the URL varies.
+    pub(crate) fn see_other(to: &StringTemplate, span: &SourceSpan) -> Option<Self> {
+        let headers = Named::from_iter([("Location".to_owned(), to.as_constant()?.to_owned())]);
+        Some(Self::new("see-other", Respond { status: 303, headers, ..Default::default() }, span))
     }
 
     /// Limits the request body size.

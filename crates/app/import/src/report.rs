@@ -124,6 +124,11 @@ impl ImportReport {
         self.record_outcome(span, LineOutcome::Close, &[], Some(reason), None);
     }
 
+    /// Reports a 303 redirect that `redirectRegex` or `redirectScheme` replaces.
+    pub(crate) fn mark_repeated_post(&mut self, span: &SourceSpan) {
+        self.mark_approximate(span, "a POST gets 307 instead of 303, so the client repeats it");
+    }
+
     pub(crate) fn mark_missing(&mut self, span: &SourceSpan, reason: &str, hint: &str) {
         let hint = Some(hint).filter(|hint| !hint.is_empty());
         self.record_outcome(span, LineOutcome::Missing, &[], Some(reason), hint);

@@ -27,6 +27,12 @@ impl Reader<'_> {
                 "",
             );
         }
+        if code == "303" {
+            match MiddlewareStep::see_other(&location, &line.span) {
+                Some(step) => return FlowEffect::Answer(vec![step]),
+                None => self.report.mark_repeated_post(&line.span),
+            }
+        }
         let is_permanent = matches!(code, "permanent" | "301" | "308");
         let is_https = location.0.len() == 3
             && to.starts_with("https://{")

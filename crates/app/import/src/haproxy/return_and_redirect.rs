@@ -85,9 +85,15 @@ impl Reader<'_> {
     ) -> Option<MiddlewareStep> {
         let (at, span) = (redirect_type_index(line, at), &line.span);
         let (kind, to) = (line.consume_word(at), line.consume_word(at + 1));
-        let is_permanent = matches!(line.consume_option("code"), Some("301" | "308"));
+        let code = line.consume_option("code");
+        let is_permanent = matches!(code, Some("301" | "308"));
         let target = parse_log_format(to, bind);
         self.report_copied_header(line, &target);
+        let see_other = MiddlewareStep::see_other(&target, span)
+            .filter(|_| code == Some("303") && kind == "location");
+        if code == Some("303") && see_other.is_none() {
+            self.report.mark_repeated_post(span);
+        }
         let keeps_query = !line.consume_flag("drop-query");
         let rest = if keeps_query { RequestVariable::Uri } else { RequestVariable::Path };
         let is_slashed = line.consume_flag("append-slash") && !keeps_query;
@@ -129,7 +135,8 @@ impl Reader<'_> {
             }
             _ => location.push(target),
         }
-        let step = MiddlewareStep::redirect("redirected", &location, is_permanent, span);
+        let step = see_other
+            .or_else(|| MiddlewareStep::redirect("redirected", &location, is_permanent, span));
         if step.is_none() {
             let reason = "returns 404: the redirect target depends on an unsupported value";
             self.report.mark_broken(span, reason, "add a redirectRegex middleware");

@@ -229,6 +229,13 @@ fn caddy_forward_auth_keeps_the_tls_settings_of_its_transport() {
 }
 
 #[test]
+fn redirect_with_303_keeps_its_status() {
+    haproxy("http-request redirect location /done code 303")
+        .has(&["status: 303", "Location: /done"]);
+    caddy("redir * /done 303").has(&["status: 303", "Location: /done"]);
+}
+
+#[test]
 fn copy_of_the_host_header_keeps_its_port() {
     haproxy("http-request set-header X-A %[hdr(host)]").mentions("{request.header.Host}");
     haproxy("http-request set-header X-A %[hdr(host),host_only]").mentions("{host}");
