@@ -213,6 +213,9 @@ fn check_breaking(
         if matching.any(|site| site.foreign_backend().is_some()) {
             continue;
         }
+        if pods(after).next().is_none() && closes_own_path(cluster, damaged, *probe, before) {
+            continue;
+        }
         let was_foreign = before.iter().all(|reply| reply.pod().is_some_and(is_foreign));
         let names_hostname = |site: &Site| site.host == probe.host;
         let is_others_hostname = !names_hostname(damaged)
@@ -224,6 +227,21 @@ fn check_breaking(
         }
     }
     Ok(())
+}
+
+/// Returns `true` if a broken route may close a request that its valid form leaves to another site.
+/// It may be a guard, so it keeps the priority of its rule, and yields only within its own API.
+fn closes_own_path(
+    cluster: &Cluster,
+    damaged: &Site,
+    probe: Probe,
+    before: &BTreeSet<Reply>,
+) -> bool {
+    let mut serving = pods(before).filter_map(|pod| cluster.site(pod.slot));
+    let has_lost_priority = damaged.damage == Some(Damage::InvalidPriority);
+    let has_yielded = has_narrower_host(cluster, damaged, probe);
+    probe.is_for(damaged)
+        && (has_lost_priority || has_yielded && serving.all(|site| site.api != damaged.api))
 }
 
 /// Returns `true` if a conflict with the damaged site's TLS options had kept a member from showing
