@@ -204,7 +204,8 @@ fn check_breaking(
         let has_only_lost_handshake = damaged.asks_for_certificate() && pods(after).all(is_foreign);
         let is_exempt = has_only_lost_handshake
             || has_lost_precedence(cluster, damaged, *probe, after)
-            || has_ended_tls_conflict(cluster, damaged, *probe, after);
+            || has_ended_tls_conflict(cluster, damaged, *probe, after)
+            || has_yielding_guard(cluster, damaged, *probe);
         if is_denied(cluster, valid, *probe) && !is_exempt {
             require(pods(after).next().is_none(), "breaking never admits", describe)?;
         }
@@ -242,6 +243,15 @@ fn closes_own_path(
     let has_yielded = has_narrower_host(cluster, damaged, probe);
     probe.is_for(damaged)
         && (has_lost_priority || has_yielded && serving.all(|site| site.api != damaged.api))
+}
+
+/// Returns `true` if a public site has broken, and a guard of a request is on a wildcard that
+/// yields to a more specific hostname. Such a guard had only stayed ahead of that public site.
+fn has_yielding_guard(cluster: &Cluster, damaged: &Site, probe: Probe) -> bool {
+    let mut guarded =
+        cluster.sites.iter().filter(|site| site.guard.is_some() && probe.is_for(site));
+    let yields = |site: &Site| site.api != damaged.api && has_narrower_host(cluster, site, probe);
+    damaged.guard.is_none() && guarded.any(yields)
 }
 
 /// Returns `true` if a conflict with the damaged site's TLS options had kept a member from showing
