@@ -255,7 +255,7 @@ fn has_yielding_guard(cluster: &Cluster, damaged: &Site, probe: Probe) -> bool {
 }
 
 /// Returns `true` if a conflict with the damaged site's TLS options had kept a member from showing
-/// the certificate that another site asks for.
+/// the certificate that another site asks for, or had put that site's hostname on `default`.
 fn has_ended_tls_conflict(
     cluster: &Cluster,
     damaged: &Site,
@@ -267,9 +267,12 @@ fn has_ended_tls_conflict(
             && site.asks_for_certificate()
             && probe.member_of == Some(site.namespace())
     };
-    probe.is_tls()
-        && probe.has_host_of(damaged)
-        && pods(replies).all(|pod| cluster.site(pod.slot).is_some_and(expects_client))
+    let mut others = cluster.sites.iter().filter(|it| it.slot != damaged.slot);
+    let had_default = !cluster.defaults.is_empty()
+        && damaged.guard.is_none()
+        && others.any(|site| probe.has_host_of(site) && site.asks_for_certificate());
+    let is_expected = pods(replies).all(|pod| cluster.site(pod.slot).is_some_and(expects_client));
+    probe.is_tls() && probe.has_host_of(damaged) && (had_default || is_expected)
 }
 
 /// Returns `true` if the sites that reply are older than all of the damaged site's namespace, and
