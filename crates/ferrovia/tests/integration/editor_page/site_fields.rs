@@ -158,6 +158,6 @@ fn new_address_keeps_the_meaning_of_a_scalar_tls_option() {
         desk.save_site();
         let file = desk.file("r.yml");
         assert!(file.contains("store.localhost"), "{file}");
-        assert_eq!(file.contains("tls:"), expected == "own", "{file}");
+        assert_eq!(file.contains("tls: {}"), expected == "own", "{file}");
     }
 }
