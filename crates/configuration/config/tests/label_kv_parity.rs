@@ -117,6 +117,7 @@ fn label(keys: &[String]) -> Option<String> {
         || [".parentRefs", ".servers[", ".server.address", ".weighted.", ".mirroring."]
             .iter()
             .chain(&[".failover.", ".highestRandomWeight.", ".files.", ".nginx.", ".accelRedirect"])
+            .chain(&[".statiq"])
             .any(|key| path.contains(key));
     (!is_for_files).then(|| format!("traefik.{path}"))
 }
