@@ -115,7 +115,19 @@ fn check_isolation(
             is_guarded && has_narrower_host(&alone, site, probe)
         };
         let mut serving = pods(after).filter_map(|pod| alone.site(pod.slot));
-        let is_admitted = serving.any(|site| !is_guarded_wildcard(site));
+        // If another namespace's older route displaces the guarded one, its public twin remains.
+        let has_displaced_twin = |site: &Site| {
+            let route = |it: &Site| (it.host, it.path, it.is_exact);
+            let mut twins =
+                alone.sites.iter().filter(|it| it.api != site.api && route(it) == route(site));
+            twins.any(|twin| {
+                let older = cluster.sites.iter().take_while(|it| it.slot != twin.slot);
+                let mut foreign = older.filter(|it| it.namespace() != namespace);
+                foreign.any(|it| it.api == twin.api && route(it) == route(twin))
+            })
+        };
+        let is_admitted =
+            serving.any(|site| !is_guarded_wildcard(site) && !has_displaced_twin(site));
         require(!is_admitted, "other namespaces admit nothing", || {
             format!("{probe:?} gets {before:?} from {namespace} alone, but {after:?}")
         })?;
