@@ -393,9 +393,15 @@ fn admits(cluster: &Cluster, site: &Site, probe: Probe, pod: Pod) -> bool {
             && pod.is_spare
             && older_siblings(cluster, owner).any(|it| it == site)
     };
+    // Another's TraefikService may in turn name a third one's Service, or lead back to the first.
+    let refers_to =
+        |from: &Site, slot| names_service_of(from, slot) && may_use_backend(cluster, from);
+    let lenders = std::iter::successors(Some(site), |from| {
+        cluster.site(from.foreign_backend()?).filter(|owner| refers_to(from, owner.slot))
+    });
     let leads_to_pod = pod.slot == site.slot
         || cluster.site(pod.slot).is_some_and(is_canary)
-        || names_service_of(site, pod.slot) && may_use_backend(cluster, site);
+        || lenders.take(cluster.sites.len()).any(|it| refers_to(it, pod.slot));
     probe.is_for(site)
         && leads_to_pod
         && passes_guard
