@@ -97,11 +97,11 @@ pub async fn start(
     };
     let version = version.to_owned();
     let ClusterSecrets { revoked, former_primary, .. } = secrets.unwrap_or_default();
-    if former_primary.is_some() && peers.as_ref().is_some_and(|it| it.store_url.is_some()) {
+    if former_primary.is_some() && !is_data {
         tracing::warn!(
-            "cluster.secretFile starts with a comment, which earlier releases used to encrypt \
-             cluster.store, so Ferrovia still reads objects with it; once all control nodes run \
-             this release, move the comment below the secret"
+            "cluster.secretFile starts with a comment, which earlier releases took for the secret; \
+             it still decrypts cluster.store, but its data node token is refused; once all control \
+             nodes run this release, replace that token, and move the comment below the secret"
         );
     }
     let settings = NodeSettings {
