@@ -214,7 +214,15 @@ fn check_breaking(
         let is_foreign = |pod: Pod| pod.slot.namespace() != damaged.namespace();
         // The handshake covers all who share a hostname. Each of them must ask for it to keep it.
         let has_only_lost_handshake = damaged.asks_for_certificate() && pods(after).all(is_foreign);
+        // Another namespace's route for the same path takes over, and its own guard admits the client.
+        let is_guarded_twin = |site: &Site| {
+            let route = |it: &Site| (it.api, it.host, it.path, it.is_exact);
+            site.guard.is_some()
+                && site.namespace() != damaged.namespace()
+                && route(site) == route(damaged)
+        };
         let is_exempt = has_only_lost_handshake
+            || pods(after).all(|pod| cluster.site(pod.slot).is_some_and(is_guarded_twin))
             || has_lost_precedence(cluster, damaged, *probe, after)
             || has_ended_tls_conflict(cluster, damaged, *probe, after)
             || has_yielding_guard(cluster, damaged, *probe);
