@@ -58,7 +58,7 @@ export async function show({ place, file, query, signal, person, reasons }) {
   // preview's hash may be that of a later one.
   let knownHash = saved.hash;
   const apply = (/** @type {object} */ body) =>
-    call(["apply"], body, undefined, [knownHash]).catch((problem) => {
+    call(["apply"], body, undefined, [knownHash]).catch((/** @type {any} */ problem) => {
       if (problem.answer?.reason === "changed") knownHash = problem.answer.files[0].hash;
       throw problem;
     });
