@@ -242,7 +242,7 @@ impl OnDemandIssuer {
     }
 
     /// Checks whether `name` is allowed, and returns the domains of its certificate if the `ask`
-    /// endpoint lists them. Returns `None` if the result is no longer needed.
+    /// endpoint lists them. Returns `None` if the result is obsolete.
     async fn check_permission(
         &self,
         name: &str,

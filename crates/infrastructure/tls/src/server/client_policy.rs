@@ -50,7 +50,7 @@ impl ClientPolicy {
         }
     }
 
-    /// Makes a ticketer ignore the ticket of a client whose certificate is no longer valid.
+    /// Makes a ticketer ignore the ticket of a client whose certificate fails verification.
     pub(super) fn guard_tickets(
         &self,
         ticketer: Arc<dyn ProducesTickets>,
