@@ -12,6 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use super::services::ServiceNaming;
 use super::spec_to_nodes;
 use super::translation::CrdTranslation;
+use super::written_guards::may_require_certificate;
 use crate::object_store::{Kind, Object, object_id};
 
 /// The IngressRoute fields that apply to all its routes.
@@ -132,7 +133,6 @@ impl CrdTranslation<'_> {
         let is_protected = services.iter().any(|service| {
             service.child("middlewares").is_some() || !self.written_guards(service).is_empty()
         });
-        let has_tls_options = common.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
         let service = match self.add_route_services(services, (&name, index), &place) {
             Ok(service) => service,
             Err(refusal) if is_protected || refusal.unknown_key().is_some() => {
@@ -141,7 +141,7 @@ impl CrdTranslation<'_> {
             }
             // The router refers to a missing service. It fails closed if one of its middlewares,
             // or its TLS options, control access.
-            Err(refusal) if !route.middlewares.is_empty() || has_tls_options => {
+            Err(refusal) if !route.middlewares.is_empty() || self.may_have_tls_guard(&common) => {
                 self.report(refusal);
                 self.naming.single_service_name(&name)
             }
@@ -186,6 +186,14 @@ impl CrdTranslation<'_> {
                 self.output.add_service(group.clone(), service, place);
                 Ok(group)
             }
+        }
+    }
+
+    fn may_have_tls_guard(&self, router: &Router) -> bool {
+        match router.tls.as_ref().map_or("", |tls| tls.options.as_str()) {
+            "" => false,
+            name if name.contains('@') => may_require_certificate(self.view, name),
+            name => may_require_certificate(self.view, &format!("{name}@kubernetescrd")),
         }
     }
 

@@ -416,6 +416,21 @@ fn default_tls_options_with_an_unknown_key_deny_all_clients() {
 }
 
 #[test]
+fn tls_options_keep_a_route_without_its_service_only_if_they_may_be_a_guard() {
+    let check = |options: Value, is_kept: bool| {
+        let routes = json!([{"match": "Path(`/`)", "services": [{"name": "gone", "port": 80}]}]);
+        let spec = json!({"routes": routes, "tls": {"options": {"name": "tls"}}});
+        let objects =
+            [object(Kind::IngressRoute, "web", spec), object(Kind::TlsOption, "tls", options)];
+        let outcome = translate(&Settings::default(), objects);
+        let has_router = outcome.at("/http/routers").as_object().is_some_and(|it| !it.is_empty());
+        assert_eq!(has_router, is_kept, "{outcome:?}");
+    };
+    check(json!({"minVersion": "VersionTLS12"}), false);
+    check(json!({"clientAuth": {"secretNames": ["ca"]}}), true);
+}
+
+#[test]
 fn missing_ca_secret_denies_all_mtls_clients() {
     let check = |secrets: Vec<Object>, expected: Value| {
         let clients = json!({"clientAuth": {"secretNames": ["ca"]}});

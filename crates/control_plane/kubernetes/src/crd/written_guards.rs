@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::spec_to_nodes;
 use super::translation::CrdTranslation;
-use crate::object_store::{Kind, object_id};
+use crate::object_store::{ClusterView, Kind, object_id};
 
 impl CrdTranslation<'_> {
     /// Marks an invalid object that may have a guard. Otherwise it would count as deleted, and an
@@ -97,6 +97,30 @@ pub(crate) fn allows_all_clients(spec: &Value) -> bool {
     };
     written_kinds(spec).all(|kind| kind.is_some_and(is_harmless))
 }
+
+/// Returns `false` if a router's TLS options are a TLSOption that is known to ask for no client
+/// certificate. `reference` is its name with `@kubernetescrd`.
+pub(crate) fn may_require_certificate(view: &ClusterView<'_>, reference: &str) -> bool {
+    let Some(name) = reference.strip_suffix("@kubernetescrd") else { return true };
+    let is_harmless = |spec: &Value| {
+        let fields = spec.as_object();
+        fields.is_some_and(|it| it.keys().all(|key| PROTOCOL_OPTIONS.contains(&key.as_str())))
+    };
+    let mut options = view.find_by_normalized_id(Kind::TlsOption, name).peekable();
+    options.peek().is_none() || !options.all(|option| is_harmless(&option.spec))
+}
+
+/// The fields of a TLSOption that say nothing about who the client is.
+const PROTOCOL_OPTIONS: [&str; 8] = [
+    "alpnProtocols",
+    "cipherSuites",
+    "curvePreferences",
+    "disableSessionTickets",
+    "maxVersion",
+    "minVersion",
+    "preferServerCipherSuites",
+    "sniStrict",
+];
 
 fn is_middleware_list(key: &str) -> bool {
     suggest::nearest(key, ["middlewares"]).is_some()

@@ -5,7 +5,8 @@ use config::labels::Labels;
 use config::{Cause, Diagnostic};
 use serde::Deserialize;
 
-use crate::object_store::Object;
+use crate::crd::written_guards::may_require_certificate;
+use crate::object_store::{ClusterView, Object};
 
 /// The router annotations of an Ingress.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -60,8 +61,10 @@ pub(super) struct ParsedAnnotations<T> {
 }
 
 impl RouterAnnotations {
-    pub(super) fn may_have_guard(&self) -> bool {
-        !self.middlewares.is_empty() || self.tls.as_ref().is_some_and(|tls| !tls.options.is_empty())
+    pub(super) fn may_have_guard(&self, view: &ClusterView<'_>) -> bool {
+        let options = self.tls.as_ref().map_or("", |tls| tls.options.as_str());
+        !self.middlewares.is_empty()
+            || !options.is_empty() && may_require_certificate(view, options)
     }
 }
 

@@ -55,7 +55,9 @@ impl IngressRouterBuilder<'_> {
             annotations::parse_ingress(self.object);
         self.output.content.diagnostics.extend(diagnostics);
         self.fails_closed = !is_safe_to_serve;
-        if annotations.may_have_guard() && invalid_keys.iter().any(|key| key == "router.priority") {
+        if annotations.may_have_guard(self.view)
+            && invalid_keys.iter().any(|key| key == "router.priority")
+        {
             self.minimum_priority = precedence::priority_above_neighbors(self.view, self.object);
         }
         let options = (Kind::TlsOption, annotations.tls.as_mut().map(|tls| &mut tls.options));
@@ -194,7 +196,7 @@ impl IngressRouterBuilder<'_> {
         annotations: &RouterAnnotations,
         field: &str,
     ) -> Option<String> {
-        let may_have_guard = annotations.may_have_guard();
+        let may_have_guard = annotations.may_have_guard(self.view);
         let Some(backend) = backend.filter(|_| !self.fails_closed) else {
             let is_closed = self.fails_closed || may_have_guard;
             return is_closed

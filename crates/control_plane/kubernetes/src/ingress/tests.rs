@@ -86,6 +86,25 @@ fn path_with_unresolved_access_annotations_fails_closed() {
 }
 
 #[test]
+fn tls_options_keep_a_path_without_its_service_only_if_they_may_be_a_guard() {
+    let check = |reference: &str, spec: Value, is_kept: bool| {
+        let annotations = json!({"traefik.ingress.kubernetes.io/router.tls.options": reference});
+        let mut old = ingress(annotations, "a.test", &[("/old", "Prefix")]);
+        old["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"] = "gone".into();
+        let objects =
+            [(Kind::Ingress, "old", old), (Kind::TlsOption, "tls", json!({"spec": spec}))];
+        let (http, _) = translate(&settings(), &objects);
+        assert_eq!(!http.routers.is_empty(), is_kept, "{reference} {spec}");
+    };
+    let modern = json!({"minVersion": "VersionTLS12"});
+    check("shop-tls@kubernetescrd", modern.clone(), false);
+    check("shop-tls@kubernetescrd", json!({"clientAuth": {"secretNames": ["ca"]}}), true);
+    check("shop-tls@kubernetescrd", json!({"mtls": {"secretNames": ["ca"]}}), true);
+    check("shop-other@kubernetescrd", modern.clone(), true);
+    check("shop-tls@file", modern, true);
+}
+
+#[test]
 fn an_annotation_sets_a_router_timeout() {
     let annotations =
         json!({"traefik.ingress.kubernetes.io/router.respondingtimeouts.writetimeout": "5s"});
