@@ -147,7 +147,10 @@ impl Service {
     /// Returns `true` if a label may ask for Swarm's load balancing, in its current or old form.
     pub(super) fn has_lb_swarm_label(&self) -> bool {
         let forms = ["traefik.swarm.lbswarm", "traefik.docker.lbswarm"];
-        self.spec.labels.keys().any(|name| forms.iter().any(|it| name.eq_ignore_ascii_case(it)))
+        self.spec.labels.iter().any(|(name, value)| {
+            forms.iter().any(|it| name.eq_ignore_ascii_case(it))
+                && !value.eq_ignore_ascii_case("false")
+        })
     }
 
     /// Returns how many tasks should run at least. A job needs none.

@@ -148,6 +148,13 @@ fn networks_are_fetched_for_both_forms_of_lbswarm() {
 }
 
 #[test]
+fn networks_are_not_fetched_if_lbswarm_is_false() {
+    let labels = ["traefik.swarm.lbswarm=false", "traefik.docker.lbswarm=False"];
+    let all = cluster(&labels.map(|label| service("shop_web", &[label])), &[]);
+    assert!(!all.services.iter().any(Service::has_lb_swarm_label));
+}
+
+#[test]
 fn allow_empty_services_keeps_service_without_tasks() {
     let all = cluster(&[service("shop_web", &[PORT])], &[]);
     check(&Settings::default(), &all, json!({}), &[]);
