@@ -40,7 +40,7 @@ pub use self::consul_catalog::{ConsulCatalogProvider, ConsulDefinitionsProvider}
 pub use self::docker::DockerProvider;
 use self::docker::hosts::DockerHostsProvider;
 pub use self::ecs::EcsProvider;
-pub use self::file::FileProvider;
+pub use self::file::{FileProvider, FileTexts};
 pub use self::http::HttpProvider;
 pub use self::kv_stores::KvStoreProvider;
 pub use self::nomad::NomadProvider;

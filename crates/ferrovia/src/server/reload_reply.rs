@@ -1,6 +1,5 @@
 //! Replies to `ferrovia reload`, once the files and the address lists that it reads are loaded.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use cluster::ReloadRequest;
 use config::Diagnostic;
 use control::ControlPlaneState;
 use provider_api::MergedProviderConfig;
-use providers::FileProvider;
+use providers::{FileProvider, FileTexts};
 use serde_json::{Value, json};
 
 use super::ProxyServer;
@@ -33,10 +32,12 @@ impl ProxyServer {
         let mut state = self.process.control_state.subscribe();
         async move {
             let before = Arc::clone(&state.borrow());
-            if let Ok(Some(files)) = tokio::task::spawn_blocking(move || read_files(&before)).await
-            {
+            if before.static_configuration.providers.file.is_some() {
+                let files = tokio::task::spawn_blocking(move || read_files(&before)).await;
+                let files = files.ok().flatten();
                 let is_loaded = state.wait_for(|state| {
-                    file_update(state).is_some_and(|active| shows_files(active, &files))
+                    let both = file_update(state).zip(files.as_ref());
+                    both.is_some_and(|(active, files)| shows_files(active, files))
                 });
                 let _ = tokio::time::timeout(FILES_TIMEOUT, is_loaded).await;
             }
@@ -71,23 +72,20 @@ fn file_update(state: &ControlPlaneState) -> Option<&MergedProviderConfig> {
     state.updates.iter().find(|update| *update.provider == *"file").map(Arc::as_ref)
 }
 
-fn read_files(state: &ControlPlaneState) -> Option<MergedProviderConfig> {
-    let provider = FileProvider::new(state.static_configuration.providers.file.as_ref()?)?;
-    let known = file_update(state).map(|it| it.locations.sources.as_slice()).unwrap_or_default();
-    Some(provider.load_with_overrides(&BTreeMap::new(), known))
+/// Decodes nothing: the memory that is reserved for a reload suffices only for the provider.
+fn read_files(state: &ControlPlaneState) -> Option<FileTexts> {
+    FileProvider::new(state.static_configuration.providers.file.as_ref()?)?.read_texts()
 }
 
-/// With errors, the objects cannot be compared: the active update has their last good versions.
-fn shows_files(active: &MergedProviderConfig, files: &MergedProviderConfig) -> bool {
-    let [shown, expected] = [active, files]
-        .map(|update| Vec::from_iter(located_errors(&update.diagnostics).map(|it| &it.place)));
-    shown == expected && (!expected.is_empty() || active.configuration == files.configuration)
+/// The texts cannot show whether an error is current, because an unusable file is no source.
+fn shows_files(active: &MergedProviderConfig, files: &FileTexts) -> bool {
+    located_errors(&active.diagnostics).next().is_none() && files.are_sources_of(active)
 }
 
 fn located_errors(all: &[Diagnostic]) -> impl Iterator<Item = &Diagnostic> {
     all.iter().filter(|it| it.is_error() && it.place.is_some())
 }
 
-/// A template can give another result each time, and then never matches.
+/// Files with errors never match, nor does a template that gives another result each time.
 const FILES_TIMEOUT: Duration = Duration::from_secs(1);
 const FINDINGS_MAX: usize = 20;

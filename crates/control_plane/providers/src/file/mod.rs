@@ -122,6 +122,24 @@ impl FileProvider {
         )
     }
 
+    /// Returns the texts that the provider would decode now, or `None` if one is unavailable.
+    pub fn read_texts(&self) -> Option<FileTexts> {
+        let listing = match &self.root {
+            Root::Files(paths) => DirectoryListing::from_files(paths),
+            Root::Directory(path) => list(path).ok()?.0,
+        };
+        let mut texts = BTreeSet::new();
+        for path in &listing.files {
+            let text = config::parse::decode_unicode(std::fs::read(path).ok()?).ok()?;
+            if template::needs_rendering(&text) {
+                texts.insert(template::render(&path.to_string_lossy(), &text).ok()?);
+            } else if !text.trim().is_empty() {
+                texts.insert(text);
+            }
+        }
+        Some(FileTexts(texts))
+    }
+
     async fn watch_files(&self, mut context: ProviderContext) {
         let mut files = FileSet::new(self);
         files.files.extend(context.take_restored_sources().into_iter().map(|source| {
@@ -152,6 +170,18 @@ impl FileProvider {
                 () = wait_for_change(&mut watch) => RefreshMode::Changed,
             };
         }
+    }
+}
+
+/// The rendered texts of all files. Unlike their objects, they take little memory.
+pub struct FileTexts(BTreeSet<String>);
+
+impl FileTexts {
+    /// Returns `true` if an update was decoded from these texts.
+    pub fn are_sources_of(&self, update: &MergedProviderConfig) -> bool {
+        let decoded = update.locations.sources.iter().filter_map(|source| source.text());
+        let decoded: BTreeSet<&str> = decoded.map(|text| &**text).collect();
+        decoded.into_iter().eq(self.0.iter().map(String::as_str))
     }
 }
 

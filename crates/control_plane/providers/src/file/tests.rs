@@ -378,3 +378,19 @@ async fn invalid_utf8_error_has_line_and_column() {
     let update = folder.directory().read().await;
     folder.check(&update, &[], &["error: DIR/a.yml:2:6: not UTF-8 text"]);
 }
+
+#[test]
+fn texts_show_whether_an_update_is_current() {
+    let folder = Folder::new();
+    folder.write("blank.yml", "\n");
+    folder.write("comment.yml", "# nothing yet\n");
+    folder.write("site.yml", "http: {routers: {r: {rule: Path(`/`), service: {{ print 1 }} }}}");
+    let provider = FileProvider::new(&folder.directory_settings()).expect("a provider");
+    let update = provider.load_with_overrides(&BTreeMap::new(), &[]);
+    let is_current = || provider.read_texts().map(|texts| texts.are_sources_of(&update));
+    assert_eq!(is_current(), Some(true));
+    folder.write("new.yml", "http: [");
+    assert_eq!(is_current(), Some(false));
+    folder.write("new.yml", "{{ fail `no` }}");
+    assert_eq!(is_current(), None);
+}
