@@ -10,6 +10,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use config::dynamic::AccessRestriction;
+
 use crate::{BandwidthBuckets, CacheTraits, Dependency, Exchange, Preview, Request, Response};
 
 /// A boxed future that is not `Send`.
@@ -219,8 +221,7 @@ pub enum Stage {
         name: Arc<str>,
         kind: &'static str,
         phases: MiddlewarePhases,
-        is_guard: bool,
-        is_filter: bool,
+        restriction: AccessRestriction,
         checks_address: bool,
         cache_traits: CacheTraits,
         middleware: Arc<dyn Middleware>,
@@ -229,8 +230,7 @@ pub enum Stage {
         name: Arc<str>,
         kind: &'static str,
         phases: MiddlewarePhases,
-        is_guard: bool,
-        is_filter: bool,
+        restriction: AccessRestriction,
         checks_address: bool,
         cache_traits: CacheTraits,
         middleware: Arc<dyn AsyncMiddleware>,
@@ -246,8 +246,7 @@ impl Stage {
             name: Arc::clone(name),
             kind: "",
             phases,
-            is_guard: false,
-            is_filter: false,
+            restriction: AccessRestriction::AllClients,
             checks_address: false,
             cache_traits: CacheTraits::default(),
             middleware: Arc::new(middleware),
@@ -261,8 +260,7 @@ impl Stage {
             name: Arc::clone(name),
             kind: "",
             phases,
-            is_guard: false,
-            is_filter: false,
+            restriction: AccessRestriction::AllClients,
             checks_address: false,
             cache_traits: CacheTraits::default(),
             middleware: Arc::new(middleware),
@@ -324,32 +322,24 @@ impl Stage {
         }
     }
 
+    /// Returns the clients that the stage admits.
+    #[inline]
+    pub fn restriction(&self) -> AccessRestriction {
+        let (Self::Sync { restriction, .. } | Self::Async { restriction, .. }) = self;
+        *restriction
+    }
+
     /// Returns `true` if the stage admits only known clients.
     #[inline]
     pub fn is_guard(&self) -> bool {
-        match self {
-            Self::Sync { is_guard, .. } | Self::Async { is_guard, .. } => *is_guard,
-        }
+        self.restriction() == AccessRestriction::Known
     }
 
-    /// Sets whether the stage admits only known clients.
+    /// Sets the clients that the stage admits.
     #[must_use]
-    pub fn with_guard(mut self, value: bool) -> Self {
-        match &mut self {
-            Self::Sync { is_guard, .. } | Self::Async { is_guard, .. } => *is_guard = value,
-        }
-        self
-    }
-
-    /// Returns `true` if the stage denies some clients and admits the rest, as a denylist does.
-    pub fn is_filter(&self) -> bool {
-        let (Self::Sync { is_filter, .. } | Self::Async { is_filter, .. }) = self;
-        *is_filter
-    }
-
-    pub(crate) fn with_filter(mut self, value: bool) -> Self {
-        let (Self::Sync { is_filter, .. } | Self::Async { is_filter, .. }) = &mut self;
-        *is_filter = value;
+    pub fn with_restriction(mut self, value: AccessRestriction) -> Self {
+        let (Self::Sync { restriction, .. } | Self::Async { restriction, .. }) = &mut self;
+        *restriction = value;
         self
     }
 

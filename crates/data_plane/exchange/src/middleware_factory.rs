@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::dynamic::{
-    ClientTls, FastCgi, FileServer, Middleware as Settings, Redis, TcpMiddleware, Uwsgi,
+    AccessRestriction, ClientTls, FastCgi, FileServer, Middleware as Settings, Redis,
+    TcpMiddleware, Uwsgi,
 };
 use config::static_config::PluginDeclarations;
 
@@ -298,16 +299,10 @@ impl BuiltMiddleware {
         self.map_stages(move |stage| stage.with_kind(kind))
     }
 
-    /// Sets whether the stages admit only known clients.
+    /// Sets the clients that the stages admit.
     #[must_use]
-    pub fn with_guard(self, is_guard: bool) -> Self {
-        self.map_stages(move |stage| stage.with_guard(is_guard))
-    }
-
-    /// Sets whether the stages deny some clients and admit the rest.
-    #[must_use]
-    pub fn with_filter(self, is_filter: bool) -> Self {
-        self.map_stages(move |stage| stage.with_filter(is_filter))
+    pub fn with_restriction(self, restriction: AccessRestriction) -> Self {
+        self.map_stages(move |stage| stage.with_restriction(restriction))
     }
 
     /// Sets whether the client's address may decide what the stages deny.

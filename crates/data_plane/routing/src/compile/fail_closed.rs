@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{Configuration, Router};
+use config::dynamic::{AccessRestriction, Configuration, Router};
 use config::protection::ProtectionModel;
 use exchange::{Exchange, InternalService, LocalFuture, Preview, Response, ready};
 use http::StatusCode;
@@ -32,7 +32,11 @@ fn may_have_checks(router: &Router, route: &Route) -> bool {
     let RouteTarget::Service(service) = &route.target else { return true };
     router.tls.as_ref().is_some_and(|tls| !matches!(&*tls.options, "" | "default"))
         || service.load_balancer().is_none()
-        || route.stages.iter().chain(&service.stages).any(|it| it.is_guard() || it.is_filter())
+        || route
+            .stages
+            .iter()
+            .chain(&service.stages)
+            .any(|it| it.restriction() != AccessRestriction::AllClients)
 }
 
 /// Returns `true` for Traefik's ways to block a path: `noop@internal`, and a service without servers.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{AccessRestriction, Middleware};
+use config::dynamic::Middleware;
 use config::static_config::{AuthSource, Experimental, Named};
 use exchange::{
     BuiltMiddleware, ChainOwner, HandoverState, PluginSettings, ReloadableSource,
@@ -399,12 +399,10 @@ impl<'a> MiddlewareBuilder<'a> {
         {
             return Ok(CachedMiddleware { reload_error: None, ..cached.clone() });
         }
-        let restriction = settings.access_restriction();
-        let built = built.with_filter(restriction == AccessRestriction::Most);
         let built = built.with_address_check(settings.checks_client_address());
         let built =
             built.with_cache_traits(super::cache_traits::of_middleware(configured, settings));
-        let built = match built.with_guard(restriction == AccessRestriction::Known) {
+        let built = match built.with_restriction(settings.access_restriction()) {
             BuiltMiddleware::Stage(stage) => Parts::Stage(stage),
             BuiltMiddleware::PerOwner(new) => self.limit_groups.join(name, configured, new),
             BuiltMiddleware::Chain(names) => Parts::Chain(names),

@@ -4,7 +4,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{ObjectMap, ServersLoadBalancer, Service as ServiceSettings};
+use config::dynamic::{
+    AccessRestriction, ObjectMap, ServersLoadBalancer, Service as ServiceSettings,
+};
 use exchange::{ChainOwner, ServiceHandle, Stage};
 use foldhash::{HashMap, HashMapExt};
 use smallvec::SmallVec;
@@ -314,12 +316,15 @@ impl<'a> ServiceBuilder<'a> {
             return Ok(None);
         }
         // The guards of the targets run in a subrequest, where no cache sees them.
-        let is_guard = targets.iter().any(|target| cache_partitions::has_guard(target));
+        let restriction = match targets.iter().any(|target| cache_partitions::has_guard(target)) {
+            true => AccessRestriction::Known,
+            false => AccessRestriction::AllClients,
+        };
         let prefixes = settings.accel_redirect.iter().map(|location| location.prefix.as_str());
         let locations = prefixes.zip(targets).map(|(prefix, it)| (prefix, ServiceHandle(it)));
         let stage = self.input.factory.build_accel_redirect(locations.collect());
         stage
-            .map(|stage| Some(stage.with_guard(is_guard)))
+            .map(|stage| Some(stage.with_restriction(restriction)))
             .map_err(|error| invalid_service(error).at_field("loadBalancer.accelRedirect"))
     }
 
