@@ -259,10 +259,20 @@ mod tests {
         let node = Node::new("127.0.0.1", port, &settings, 1);
         let test = async {
             assert!(node.get_or_connect(0).await.is_ok());
-            let closed_at = Instant::now();
             drop(listener.accept().await.expect("a connection"));
+            // Only the backoff runs in simulated time. A paused clock would also skip to the
+            // timeout of a dial.
+            tokio::time::pause();
+            let closed_at = tokio::time::Instant::now();
+            let slot = node.pool_slot(0);
+            while slot.connection.load().is_some() {
+                tokio::task::yield_now().await;
+            }
+            tokio::time::sleep_until(closed_at + RECONNECT_BACKOFF / 2).await;
+            assert!(slot.has_pending_reconnect.load(Ordering::Relaxed), "it has not dialed yet");
+            tokio::time::advance(RECONNECT_BACKOFF / 2).await;
+            tokio::time::resume();
             drop(listener.accept().await.expect("its replacement"));
-            assert!(closed_at.elapsed() >= RECONNECT_BACKOFF);
         };
         LocalSet::new().run_until(test).await;
     }
