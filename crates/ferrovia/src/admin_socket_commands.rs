@@ -1,6 +1,9 @@
 //! `ferrovia cluster` and `ferrovia reload`: clients for the admin socket of the local node.
 
+use std::io;
+use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use clients::{BufferedHttpResponse, HttpClientOptions, OutboundHttpClient, form_encode};
 use cluster::{COMMAND_SOCKET_NAME, NodeInfo, NodeStatus, RevisionStatus};
@@ -247,12 +250,25 @@ impl LocalNode {
         request: http::request::Builder,
         body: String,
     ) -> anyhow::Result<BufferedHttpResponse> {
+        self.wait_while_refused();
         let url = format!("unix://{}", self.socket_path).parse()?;
         // A reload waits up to 30 seconds for new address lists.
-        let (response_bytes_max, timeout) = (256 << 20, std::time::Duration::from_secs(60));
+        let (response_bytes_max, timeout) = (256 << 20, Duration::from_secs(60));
         let options = HttpClientOptions { response_bytes_max, timeout, ..Default::default() };
         let client = OutboundHttpClient::new(url, options);
         Ok(client.send_blocking(request.body(body)?)?)
+    }
+
+    /// Nothing listens for a moment after a binary upgrade. `ferrovia upgrade` waits for that to
+    /// end, but it cannot with `--pid`, and a signal does not.
+    fn wait_while_refused(&self) {
+        let start = Instant::now();
+        let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+        while UnixStream::connect(&self.socket_path).is_err_and(is_refused)
+            && start.elapsed() < SOCKET_HANDOVER_TIMEOUT
+        {
+            std::thread::sleep(SOCKET_RETRY_DELAY);
+        }
     }
 
     fn fetch_text(&self, request: http::request::Builder) -> Result<String, ExitCode> {
@@ -274,6 +290,9 @@ impl LocalNode {
     }
 }
 
+/// Short, because the socket of a stopped instance refuses connections too.
+const SOCKET_HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+const SOCKET_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The age, in seconds, from which a data node's configuration is shown as stale.
 const STALE_AGE_SECONDS: u64 = 5;
 

@@ -58,14 +58,26 @@ fn parse(args: &Arguments) -> Result<(Target, UpgradeMode), ExitCode> {
 
 fn upgrade(target: Target, mode: UpgradeMode) -> anyhow::Result<Upgrade> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let pid = match target {
-            Target::Process(pid) => pid,
-            Target::Socket(path) => find_listener_pid(&path).await.with_context(|| {
-                format!("found no running instance at {path} (to name one, pass --pid)")
-            })?,
+        let path = match target {
+            Target::Process(pid) => return upgrade_request::request_upgrade(pid, mode).await,
+            Target::Socket(path) => path,
         };
-        upgrade_request::request_upgrade(pid, mode).await
+        let pid = find_listener_pid(&path).await.with_context(|| {
+            format!("found no running instance at {path} (to name one, pass --pid)")
+        })?;
+        let upgrade = upgrade_request::request_upgrade(pid, mode).await?;
+        // The upgrade has succeeded even if the socket does not follow, as with a new `dataDir`.
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, wait_for_next_listener(&path, pid)).await;
+        Ok(upgrade)
     })
+}
+
+/// The old process reports the result before it closes the command socket, and only then can the
+/// new one open it. The operator's next command must reach the new one.
+async fn wait_for_next_listener(path: &str, old: Pid) {
+    while find_listener_pid(path).await.is_ok_and(|pid| pid == old) {
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
 }
 
 async fn find_listener_pid(path: &str) -> anyhow::Result<Pid> {

@@ -73,6 +73,20 @@ fn a_router_that_fails_to_build_blocks_the_upgrade_unless_it_is_forced() {
 }
 
 #[test]
+fn reload_right_after_an_upgrade_reaches_the_new_process() {
+    let Some(site) = prepare() else { return };
+    let proxy = start(&site);
+    for _ in 0..3 {
+        command(&site, &[CONFIG]).expect("an upgrade");
+        let mut reload = ferrovia_command();
+        reload.args(["reload", CONFIG]).current_dir(&site.directory.0);
+        let output = reload.output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+    proxy.stop().expect("it ends well");
+}
+
+#[test]
 fn restart_after_a_crash_proceeds_even_if_a_router_fails_to_build() {
     let Some(site) = prepare() else { return };
     let proxy = start(&site);
