@@ -199,8 +199,12 @@ fn data_node_serves_the_configuration_of_its_control_node() {
     rule("peace");
     second.wait_until("the new rules", LIMIT, || asked("peace") == Some(403));
     assert_eq!(asked("attack"), Some(418));
+    fs::rename(control.join("crs"), control.join("moved")).expect("a folder");
     fs::remove_file(control.join("trigger")).expect("a file");
     second.wait_until("the end of a break", LIMIT, || status(&web, "closed.test", "") == Some(418));
+    // Like the control node, a data node keeps rules that have vanished.
+    assert_eq!((asked("peace"), asked("attack")), (Some(403), Some(418)));
+    fs::rename(control.join("moved"), control.join("crs")).expect("a folder");
 
     let order = r#"{"url": "http://127.0.0.1:1", "state": "drain"}"#;
     let mut connection = RawClientConnection::connect(orders.address()).expect("a connection");

@@ -149,6 +149,8 @@ pub(super) struct FileEmbedder<'a> {
     factory: &'a dyn MiddlewareFactory,
     pub(super) file_versions: ExportedFileVersions,
     pub(super) contents: BTreeMap<String, Bytes>,
+    /// The `contents` of the previous export.
+    pub(super) previous_contents: BTreeMap<String, Bytes>,
     /// The files that could not be read.
     pub(super) missing: Vec<String>,
     /// On-demand TLS resolvers, whose certificates a data node fetches when a client connects.
@@ -161,6 +163,7 @@ impl<'a> FileEmbedder<'a> {
             factory,
             file_versions: ExportedFileVersions::default(),
             contents: BTreeMap::new(),
+            previous_contents: BTreeMap::new(),
             missing: Vec::new(),
             on_demand_resolvers: BTreeSet::new(),
         }
@@ -238,11 +241,12 @@ impl<'a> FileEmbedder<'a> {
         }
     }
 
-    /// Bundles all files of a rules directory into one.
+    /// Bundles all files of a rules directory into one. If they have vanished, this node keeps its
+    /// last good rules, so data nodes keep their bundle.
     fn bundle_rules(&mut self, dir: &str) -> Option<Bytes> {
         let files = WatchedPath::Folder(dir.into()).paths_to_watch();
         files.into_iter().for_each(|file| self.file_versions.record(&file));
-        self.factory.bundle_waf_rules(dir)
+        self.factory.bundle_waf_rules(dir).or_else(|| self.previous_contents.get(dir).cloned())
     }
 
     fn read_content(&mut self, file: &Path) -> Option<Bytes> {

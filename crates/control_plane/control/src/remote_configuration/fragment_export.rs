@@ -52,11 +52,12 @@ impl FragmentExporter {
     pub fn update(&mut self, state: &ControlPlaneState) {
         let Some(evaluated) = &state.evaluated.0 else { return };
         let mut before = std::mem::take(self);
+        let mut files = FileEmbedder::new(&*evaluated.factory);
+        files.previous_contents = std::mem::take(&mut before.files);
         self.on_demand_resolvers = state.on_demand_resolvers();
         if before.on_demand_resolvers != self.on_demand_resolvers {
             before = Self::default();
         }
-        let mut files = FileEmbedder::new(&*evaluated.factory);
         files.on_demand_resolvers.clone_from(&self.on_demand_resolvers);
         self.providers = group_by_provider(evaluated);
         for (name, provider) in &self.providers {
