@@ -4,6 +4,8 @@
 mod changed_defaults;
 mod decoder;
 pub(crate) mod export;
+#[cfg(test)]
+mod file_option_tests;
 mod flat_priorities;
 pub(crate) mod fragment_export;
 mod fragments;

@@ -15,6 +15,18 @@ pub fn merge(target: Value, patch: Value) -> Value {
     merged.into()
 }
 
+/// Returns a patch that sets one option of the schema, such as `http.services.<name>.servers[n].url`.
+/// Each map has the one key `name`, and each list one item.
+pub fn option_patch(path: &str, name: &str, value: Value) -> Value {
+    path.rsplit('.').fold(value, |value, segment| {
+        let (key, value) = match segment.strip_suffix("[n]") {
+            Some(key) => (key, Value::Array(vec![value])),
+            None => (segment, value),
+        };
+        Map::from_iter([(key.replace("<name>", name), value)]).into()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
