@@ -416,6 +416,7 @@ impl ControlLoop {
         }
         self.generation = generation;
         self.resolver.register_endpoints(&evaluated.compiled.endpoints, RESOLVE_TIMEOUT).await;
+        self.dns_watcher.set_endpoints(&evaluated.compiled.endpoints);
         self.address_lists().wait_for_new_sources().await;
         let evaluated = self.protect_files(evaluated, &whole).await?;
         self.publisher.prepare(&evaluated.runtime);

@@ -3,6 +3,7 @@
 //! Each hostname is resolved every second, and a change of addresses triggers a new evaluation. A
 //! failed lookup keeps the known addresses; NXDOMAIN removes them.
 
+mod family_fallback;
 mod lookup;
 mod srv;
 
@@ -15,10 +16,12 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use config::dynamic::{DiscoveredServer, srv_domain};
 use config::static_config::{DnsHoldTimes, DnsResolverConfig};
+use routing::Endpoint;
 use tokio::sync::{Notify, watch};
 
+use self::family_fallback::EndpointsByIp;
 pub(crate) use self::lookup::query_both_families;
-use self::lookup::{LookupError, query_nameservers, query_system_resolver};
+use self::lookup::{LookupError, query_nameservers, query_other_family, query_system_resolver};
 use crate::dns_refresh::refresh_periodically;
 
 /// The sorted addresses of each hostname.
@@ -32,6 +35,7 @@ pub(crate) struct DnsWatcher {
     hosts: Mutex<BTreeMap<String, Host>>,
     /// Named DNS resolvers to use instead of the system resolver.
     resolvers: ArcSwap<BTreeMap<String, DnsResolverConfig>>,
+    endpoints: ArcSwap<EndpointsByIp>,
     /// Notified when the addresses of a hostname change.
     pub(crate) changed: Notify,
 }
@@ -45,6 +49,8 @@ struct Host {
     last_seen_at: BTreeMap<(IpAddr, Option<u16>), (DiscoveredServer, Instant)>,
     /// Empty unless it is an SRV name.
     targets: srv::TargetAddresses,
+    /// Whether `addresses` are of the family that the resolver does not prefer.
+    uses_other_family: bool,
     /// When the current series of lookups without addresses began.
     failing_since: Option<Instant>,
 }
@@ -61,6 +67,13 @@ impl DnsWatcher {
     /// Sets the named DNS resolvers.
     pub(crate) fn set_resolvers(&self, resolvers: &BTreeMap<String, DnsResolverConfig>) {
         self.resolvers.store(Arc::new(resolvers.clone()));
+    }
+
+    /// Sets the endpoints whose health decides on the address family of a hostname.
+    pub(crate) fn set_endpoints(&self, endpoints: &[Arc<Endpoint>]) {
+        let is_needed = !self.lock().is_empty();
+        let index = if is_needed { EndpointsByIp::new(endpoints) } else { Default::default() };
+        self.endpoints.store(Arc::new(index));
     }
 
     /// Returns the known addresses.
@@ -145,7 +158,6 @@ impl DnsWatcher {
         let (name, resolver) = host.split_once(' ').unwrap_or((host, ""));
         let resolvers = self.resolvers.load();
         let known = resolvers.get(resolver);
-        let to_servers = |ips: Vec<IpAddr>| ips.into_iter().map(DiscoveredServer::from).collect();
         let outcome = match known {
             None if !resolver.is_empty() => {
                 Err(LookupError::Refused(format!("unknown resolver {resolver:?}")))
@@ -159,14 +171,41 @@ impl DnsWatcher {
                 }
                 outcome
             }
-            Some(resolver) => query_nameservers(resolver, name).await.map(to_servers),
-            None => query_system_resolver(name).await.map(to_servers),
+            _ => self.query_addresses(host, name, known).await,
         };
         if let Err(LookupError::Refused(error) | LookupError::Silent(error)) = &outcome {
             tracing::debug!(name, error, "DNS lookup failed; keeping the known addresses");
         }
         let default = DnsHoldTimes::default();
         self.record_lookup(host, outcome, known.map_or(&default, |resolver| &resolver.hold))
+    }
+
+    /// Returns the addresses of one family, so that a dual-stack machine counts as one server.
+    async fn query_addresses(
+        &self,
+        host: &str,
+        name: &str,
+        resolver: Option<&DnsResolverConfig>,
+    ) -> LookupResult {
+        let preferred = match resolver {
+            Some(resolver) => query_nameservers(resolver, name).await?,
+            None => query_system_resolver(name).await?,
+        };
+        let uses_other = self.lock().get(host).is_some_and(|it| it.uses_other_family);
+        let endpoints = self.endpoints.load_full();
+        let other = if uses_other {
+            query_other_family(resolver, name, &preferred).await?
+        } else if endpoints.are_all_failing(&preferred) {
+            query_other_family(resolver, name, &preferred).await.unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        let uses_other = endpoints.needs_other_family(&preferred, &other, uses_other).await;
+        if let Some(state) = self.lock().get_mut(host) {
+            state.uses_other_family = uses_other;
+        }
+        let addresses = if uses_other { other } else { preferred };
+        Ok(addresses.into_iter().map(DiscoveredServer::from).collect())
     }
 
     fn record_lookup(&self, host: &str, outcome: LookupResult, hold: &DnsHoldTimes) -> bool {

@@ -116,6 +116,19 @@ pub(crate) async fn query_both_families(
     [ipv4, query_family(resolver.as_mut(), name, false).await]
 }
 
+/// Returns the addresses of the family that `preferred` lacks.
+pub(super) async fn query_other_family(
+    resolver: Option<&DnsResolverConfig>,
+    name: &str,
+    preferred: &[IpAddr],
+) -> Result<Vec<IpAddr>, LookupError> {
+    let (mut resolver, is_ipv4) = (resolver.cloned(), !preferred.iter().any(IpAddr::is_ipv4));
+    let lookup = query_family(resolver.as_mut(), name, is_ipv4);
+    let found = tokio::time::timeout(OTHER_FAMILY_TIMEOUT, lookup).await;
+    let found = found.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
+    found.map(select_preferred_family).map_err(LookupError::Silent)
+}
+
 async fn query_family(
     resolver: Option<&mut DnsResolverConfig>,
     name: &str,
@@ -170,6 +183,8 @@ fn select_preferred_family(addresses: Vec<IpAddr>) -> Vec<IpAddr> {
 /// Consul's default `udp_answer_limit`.
 const TRIMMED_RECORDS_MIN: usize = 3;
 const SUPERSET_TIMEOUT: Duration = Duration::from_secs(1);
+/// Some nameservers ignore AAAA queries, which must not delay the next lookup for long.
+const OTHER_FAMILY_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

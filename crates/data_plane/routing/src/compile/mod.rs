@@ -110,8 +110,8 @@ pub struct CompileOutput {
     pub health_checked_services: Vec<Arc<Service>>,
     /// TCP load balancers with active health checks.
     pub health_checked_tcp_services: Vec<Arc<l4::Layer4Service>>,
-    /// The endpoints to resolve, including those of middlewares, and those that close their
-    /// connections when down. May also include others.
+    /// The endpoints to resolve, including those of middlewares, those of expanded hostnames, and
+    /// those that close their connections when down. May also include others.
     pub endpoints: Vec<Arc<Endpoint>>,
     /// Diagnostics about transports, certificates and TLS options. Build errors of other objects
     /// are in the runtime status.

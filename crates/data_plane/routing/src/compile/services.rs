@@ -41,8 +41,8 @@ pub(crate) struct CachedService {
     settings: Arc<ServiceSettings>,
     dependency_ids: DependencyIds,
     pub(super) service: Arc<Service>,
-    /// Whether it has health checks, hostnames to resolve, or servers that a removed check could
-    /// outlive. Reloads skip the servers of all other services.
+    /// Whether it has health checks, hostnames to resolve or expand, or servers that a removed
+    /// check could outlive. Reloads skip the servers of all other services.
     needs_monitoring: bool,
     /// Whether its transport is its only dependency.
     is_leaf: bool,
@@ -61,7 +61,9 @@ impl CachedService {
         service: Service,
     ) -> Self {
         let needs_monitoring = service.load_balancer().is_some_and(|balancer| {
+            let mut configured = settings.load_balancer.iter().flat_map(|it| &it.servers);
             !balancer.pool.health_checks().is_empty()
+                || configured.any(|server| server.addresses.is_some())
                 || balancer.servers.iter().any(|server| server.endpoint.hostname().is_some())
                 || balancer.servers.iter().any(|server| server.endpoint.closes_when_down())
         });
@@ -84,7 +86,7 @@ pub(crate) struct ServiceBuildOutput {
     pub(crate) cache: ServiceCache,
     /// Load balancers with active health checks.
     pub(crate) health_checked_services: Vec<Arc<Service>>,
-    /// Includes every endpoint with a hostname.
+    /// Includes every endpoint with a hostname, or with an address of one.
     pub(crate) endpoints: Vec<Arc<Endpoint>>,
     pub(crate) transports: super::transports::TransportBuildOutput,
 }

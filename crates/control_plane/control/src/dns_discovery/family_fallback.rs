@@ -1,0 +1,129 @@
+//! Decides when a dual-stack hostname expands to the family that its resolver does not prefer.
+//!
+//! The other family is no standby tier: its health checks would fail and alert for a healthy site
+//! that listens on one family. Nothing is probed until every preferred address has failed.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use balance::CoarseInstant;
+use routing::Endpoint;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+/// The endpoints that have a fixed port, by each of their addresses.
+#[derive(Default)]
+pub(super) struct EndpointsByIp(HashMap<IpAddr, Vec<Arc<Endpoint>>>);
+
+impl EndpointsByIp {
+    pub(super) fn new(endpoints: &[Arc<Endpoint>]) -> Self {
+        let mut index = Self::default();
+        for endpoint in endpoints.iter().filter(|it| !it.uses_client_port) {
+            let resolved = endpoint.addresses.load();
+            let addresses = resolved.iter().map(SocketAddr::ip).chain(endpoint.ip());
+            for ip in BTreeSet::from_iter(addresses) {
+                index.0.entry(ip).or_default().push(Arc::clone(endpoint));
+            }
+        }
+        index
+    }
+
+    /// Returns `true` if each address has a server that is down or unreachable.
+    pub(super) fn are_all_failing(&self, addresses: &[IpAddr]) -> bool {
+        let now = CoarseInstant::from_instant(Instant::now());
+        let is_failing = |endpoint: &Arc<Endpoint>| {
+            let health = &endpoint.health;
+            !health.is_up(now) || health.reachability.worst_state().is_unreachable()
+        };
+        addresses.iter().all(|ip| self.at(*ip).iter().any(is_failing))
+    }
+
+    /// Probes the families. Returns `true` if `preferred` accepts no connection, and `other` does
+    /// or is in use. All services share the result, so the ports of all of them count.
+    pub(super) async fn needs_other_family(
+        &self,
+        preferred: &[IpAddr],
+        other: &[IpAddr],
+        uses_other: bool,
+    ) -> bool {
+        if other.is_empty() {
+            return false;
+        }
+        let mut ports = BTreeSet::new();
+        for ip in preferred.iter().chain(other) {
+            ports.extend(self.at(*ip).iter().map(|endpoint| endpoint.port));
+        }
+        !accepts_connection(preferred, &ports).await
+            && (uses_other || accepts_connection(other, &ports).await)
+    }
+
+    fn at(&self, ip: IpAddr) -> &[Arc<Endpoint>] {
+        self.0.get(&ip).map(Vec::as_slice).unwrap_or_default()
+    }
+}
+
+async fn accepts_connection(addresses: &[IpAddr], ports: &BTreeSet<u16>) -> bool {
+    let mut probes = JoinSet::new();
+    for ip in addresses.iter().take(PROBED_ADDRESSES_MAX) {
+        for port in ports {
+            let connect = TcpStream::connect(SocketAddr::new(*ip, *port));
+            probes.spawn(tokio::time::timeout(PROBE_TIMEOUT, connect));
+        }
+    }
+    while let Some(result) = probes.join_next().await {
+        if matches!(result, Ok(Ok(Ok(_)))) {
+            return true;
+        }
+    }
+    false
+}
+
+const PROBED_ADDRESSES_MAX: usize = 16;
+/// Allows for one lost SYN.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, Ipv6Addr};
+
+    use balance::HealthState;
+    use telemetry::ReasonCode;
+    use testkit::ports::ReservedPort;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    const IPV4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const IPV6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
+
+    fn endpoint(ip: IpAddr, port: u16) -> Arc<Endpoint> {
+        Arc::new(Endpoint::new(&ip.to_string(), port, false, HealthState::default()))
+    }
+
+    #[test]
+    fn nothing_is_probed_until_every_preferred_address_has_failed() {
+        let preferred = [IPV4, IpAddr::from([127, 0, 0, 2])];
+        let servers = preferred.map(|ip| endpoint(ip, 80));
+        let endpoints = EndpointsByIp::new(&servers);
+        for server in &servers {
+            assert!(!endpoints.are_all_failing(&preferred));
+            let now = CoarseInstant::from_instant(Instant::now());
+            server.back_off(now, ReasonCode::ConnectRefused);
+        }
+        assert!(endpoints.are_all_failing(&preferred));
+    }
+
+    #[tokio::test]
+    async fn other_family_is_used_only_while_the_preferred_one_accepts_no_connection() {
+        let port = ReservedPort::reserve().expect("a free port");
+        let endpoints = EndpointsByIp::new(&[endpoint(IPV6, port.number())]);
+        assert!(!endpoints.needs_other_family(&[IPV6], &[IPV4], false).await, "both are down");
+        assert!(endpoints.needs_other_family(&[IPV6], &[IPV4], true).await, "it stays in use");
+
+        let _listener = TcpListener::bind(port.address()).await.expect("a listener");
+        assert!(endpoints.needs_other_family(&[IPV6], &[IPV4], false).await);
+        assert!(!endpoints.needs_other_family(&[IPV4], &[IPV6], true).await, "it switches back");
+    }
+}
