@@ -90,6 +90,7 @@ mod rewritten_ranges;
 mod run_as_service;
 mod runtime_api;
 mod schemas;
+mod secret_markers;
 mod server_pool;
 mod server_state;
 mod site_planner;
