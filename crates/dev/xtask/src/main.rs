@@ -51,7 +51,7 @@ usage: cargo xtask <command>; each has a --help
   rest          measure the resource usage of an idle proxy
   mutations     compare with Traefik on files with empty and mistyped values
   ingresses     compare Ingress access control with the real nginx
-  closed        fuzz imported configurations for access control bypasses
+  closed        compare imports of generated configurations with nginx, HAProxy and Caddy
   seclang       compare the WAF with ModSecurity on generated rule sets
   faults        inject upstream, client and resource faults
   chaos         run a cluster of real processes under random faults

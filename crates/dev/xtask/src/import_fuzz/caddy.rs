@@ -29,7 +29,7 @@ pub(super) fn global_directives(random: &mut Random) -> Vec<Directive> {
     if random.chance(10) {
         options.push(line(random.pick(&[
             "order respond before handle",
-            "order basic_auth after reverse_proxy",
+            "order basicauth after reverse_proxy",
             "order request_header first",
         ])));
     }
@@ -81,7 +81,8 @@ fn random_directive(random: &mut Random, matchers: &[&str], depth: usize) -> Dir
         )),
         2 => line(format!("abort {any}")),
         3 => line(format!("error {any} {}", random.pick(&["403", "404"]))),
-        4 | 5 => block(format!("basic_auth {any}"), vec![line(format!("ann {PASSWORD_HASH}"))]),
+        // Caddy before 2.8 knows only this name.
+        4 | 5 => block(format!("basicauth {any}"), vec![line(format!("ann {PASSWORD_HASH}"))]),
         6 => forward_auth(random, any),
         7 => line(random.pick(&[
             "rewrite /old/* /staff{uri}",

@@ -1,19 +1,19 @@
-//! Shrinks a site with a bypass until every remaining line is needed to reproduce it.
+//! Shrinks a site with a difference until every remaining line is needed to reproduce it.
 
 use anyhow::Result;
 
 use super::PORT_TEMPLATE;
 use super::directive::{Directive, count_directives, indices_containing, remove_directives};
 use super::source_proxy::{GeneratedConfig, SourceProxy};
-use super::verify::{AccessChange, ImportVerifier};
+use super::verify::{Difference, ImportVerifier};
 
-/// Returns the smallest failing site and its bypass, or `None` if the site does not fail in
+/// Returns the smallest failing site and its difference, or `None` if the site does not fail in
 /// isolation.
 pub(super) fn minimize(
     verifier: &ImportVerifier,
     config: &GeneratedConfig,
     site: &[Directive],
-) -> Result<Option<(GeneratedConfig, AccessChange)>> {
+) -> Result<Option<(GeneratedConfig, Difference)>> {
     let mut found = None;
     for global_directives in [required_globals(config), config.global_directives.clone()] {
         let alone = GeneratedConfig { global_directives, ..config.with_sites(vec![site.to_vec()]) };
@@ -49,7 +49,7 @@ pub(super) fn minimize(
         let proved = verifier.run(&smallest.with_sites(candidates))?;
         let open =
             proved.changes.iter().filter_map(|(at, all)| Some((&proved.sites[*at], all.first()?)));
-        let open: Vec<(&Vec<Directive>, &AccessChange)> = open.collect();
+        let open: Vec<(&Vec<Directive>, &Difference)> = open.collect();
         let Some((best, how)) = open.iter().min_by_key(|(site, _)| count_directives(site)) else {
             break;
         };

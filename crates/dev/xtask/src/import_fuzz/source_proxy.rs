@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use testkit::certificates::TestPki;
 
 use super::directive::{BlockStyle, Directive, write};
-use super::{caddy, haproxy, nginx};
+use super::{caddy, haproxy, nginx, routing};
 use crate::external_programs::find_on_path;
 use crate::random::Random;
 
@@ -20,10 +20,31 @@ pub(super) enum SourceProxy {
     Caddy,
 }
 
+/// What the generated sites do, and so which differences count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Focus {
+    /// Many kinds of access control. Bypasses and denials count.
+    Access,
+    /// Overlapping hosts and paths. Another status, upstream, path or redirect counts too.
+    Routing,
+}
+
+impl Focus {
+    pub(super) const ALL: [Self; 2] = [Self::Access, Self::Routing];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Access => "access",
+            Self::Routing => "routing",
+        }
+    }
+}
+
 /// The configuration generated from one seed: global directives and small independent sites.
 #[derive(Clone, Debug)]
 pub(super) struct GeneratedConfig {
     pub(super) source_proxy: SourceProxy,
+    pub(super) focus: Focus,
     pub(super) global_directives: Vec<Directive>,
     pub(super) sites: Vec<Vec<Directive>>,
 }
@@ -81,21 +102,33 @@ impl SourceProxy {
 }
 
 impl GeneratedConfig {
-    pub(super) fn new(source_proxy: SourceProxy, seed: u64, sites: usize) -> Self {
-        let mut random = Random::new(seed);
-        let (global_directives, site): (_, fn(&mut Random) -> Vec<Directive>) = match source_proxy {
-            SourceProxy::Nginx => (nginx::global_directives(&mut random), nginx::random_site),
-            SourceProxy::Haproxy => (haproxy::global_directives(&mut random), haproxy::random_site),
-            SourceProxy::Caddy => (caddy::global_directives(&mut random), caddy::random_site),
-        };
-        let sites = (0..sites).map(|_| site(&mut random)).collect();
-        Self { source_proxy, global_directives, sites }
+    pub(super) fn new(source_proxy: SourceProxy, focus: Focus, seed: u64, sites: usize) -> Self {
+        use SourceProxy::{Caddy, Haproxy, Nginx};
+        let random = &mut Random::new(seed);
+        let (global_directives, site): (_, fn(&mut Random) -> Vec<Directive>) =
+            match (focus, source_proxy) {
+                (Focus::Access, Nginx) => (nginx::global_directives(random), nginx::random_site),
+                (Focus::Access, Haproxy) => {
+                    (haproxy::global_directives(random), haproxy::random_site)
+                }
+                (Focus::Access, Caddy) => (caddy::global_directives(random), caddy::random_site),
+                (Focus::Routing, Nginx) => (Vec::new(), routing::nginx::random_site),
+                (Focus::Routing, Haproxy) => {
+                    (routing::haproxy::global_directives(), routing::haproxy::random_site)
+                }
+                (Focus::Routing, Caddy) => {
+                    (routing::caddy::global_directives(random), routing::caddy::random_site)
+                }
+            };
+        let sites = (0..sites).map(|_| site(random)).collect();
+        Self { source_proxy, focus, global_directives, sites }
     }
 
     /// Returns a copy with the same global directives and different sites.
     pub(super) fn with_sites(&self, sites: Vec<Vec<Directive>>) -> Self {
         Self {
             source_proxy: self.source_proxy,
+            focus: self.focus,
             global_directives: self.global_directives.clone(),
             sites,
         }
@@ -146,8 +179,13 @@ impl GeneratedConfig {
             fs::copy(&issued.key_path, folder.join("site.key"))?;
             fs::copy(certificates.ca_path("ca")?, folder.join("ca.pem"))?;
         }
-        for page in ["index.html", "staff/index.html", "staff/keys", "open/x", "file.php"] {
-            let page = root.join("srv/www").join(page);
+        let pages = ["index.html", "staff/index.html", "staff/keys", "open/x", "file.php"];
+        let mut pages = pages.map(|page| format!("/srv/www/{page}")).to_vec();
+        for directory in routing::ROOTS {
+            pages.extend(routing::PAGES.map(|page| format!("{directory}/{page}")));
+        }
+        for page in pages {
+            let page = root.join(page.trim_start_matches('/'));
             fs::create_dir_all(page.parent().context("page has no parent directory")?)?;
             fs::write(&page, format!("the page {}\n", page.strip_prefix(root)?.display()))?;
         }
