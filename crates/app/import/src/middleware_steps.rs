@@ -36,6 +36,8 @@ pub(crate) struct MiddlewareSpec {
     pub(crate) span: SourceSpan,
     /// Whether it is applied as a precaution, because its condition cannot be evaluated.
     is_precaution: bool,
+    /// Whether it redirects with the path that the client sent, whatever was rewritten since.
+    ignores_rewrites: bool,
     /// The response header that it rewrites, and in which phase.
     response_header: Option<(HeaderTarget, String)>,
 }
@@ -160,6 +162,7 @@ impl MiddlewareStep {
             config: Rc::new(config),
             span: span.clone(),
             is_precaution: false,
+            ignores_rewrites: false,
             response_header: None,
         })
     }
@@ -177,6 +180,23 @@ impl MiddlewareStep {
             middleware.response_header = Some((phase, name.to_owned()));
         }
         self
+    }
+
+    /// Sets whether a redirect uses the path that the client sent.
+    pub(crate) fn ignoring_rewrites(mut self, ignores_rewrites: bool) -> Self {
+        if let Self::Other(middleware) = &mut self {
+            middleware.ignores_rewrites = ignores_rewrites;
+        }
+        self
+    }
+
+    /// Returns `true` for a redirect whose target may contain the rewritten path.
+    pub(crate) fn redirects_with_rewritten_path(&self) -> bool {
+        let Self::Other(MiddlewareSpec { config, ignores_rewrites, .. }) = self else {
+            return false;
+        };
+        let captures = config.redirect_regex.as_ref().is_some_and(|it| it.regex.contains('('));
+        !*ignores_rewrites && (captures || config.redirect_scheme.is_some())
     }
 
     /// Returns the phase and name of the response header that this step changes.

@@ -282,7 +282,9 @@ impl RuleFlattener<'_> {
             }
             FlowEffect::Answer(steps) => {
                 taken.span = item.span.clone();
+                let needs_path = steps.iter().any(MiddlewareStep::redirects_with_rewritten_path);
                 taken.steps.retain(|step| match step {
+                    _ if needs_path && step.changes_path() => true,
                     MiddlewareStep::Header(it) => it.phase > HeaderTarget::Upstream,
                     MiddlewareStep::Other(middleware) => !middleware.is_upstream_only(),
                 });

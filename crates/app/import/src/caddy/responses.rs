@@ -37,15 +37,12 @@ impl Reader<'_> {
         let is_https = location.0.len() == 3
             && to.starts_with("https://{")
             && location == self.parse_template("https://{host}{uri}");
-        if is_https {
-            return FlowEffect::Answer(vec![MiddlewareStep::https_redirect(
-                is_permanent,
-                "",
-                &line.span,
-            )]);
-        }
-        match MiddlewareStep::redirect("redirected", &location, is_permanent, &line.span) {
-            Some(step) => FlowEffect::Answer(vec![step]),
+        let step = match is_https {
+            true => Some(MiddlewareStep::https_redirect(is_permanent, "", &line.span)),
+            false => MiddlewareStep::redirect("redirected", &location, is_permanent, &line.span),
+        };
+        match step {
+            Some(step) => FlowEffect::Answer(vec![step.ignoring_rewrites(to.contains("orig_uri"))]),
             None => {
                 let reason = "returns 404: the redirect target depends on an unsupported value";
                 self.report.mark_broken(&line.span, reason, "add a redirectRegex middleware");

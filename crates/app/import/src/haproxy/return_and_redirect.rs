@@ -143,7 +143,8 @@ impl Reader<'_> {
             self.report.add_deny_status(span, 404);
             return Some(MiddlewareStep::respond(404, span));
         }
-        step
+        let ignores_rewrites = REQUESTED_PATH_FORMATS.iter().any(|it| to.contains(it));
+        step.map(|step| step.ignoring_rewrites(ignores_rewrites))
     }
 }
 
@@ -152,3 +153,6 @@ pub(super) fn redirect_type_index(line: &Line, at: usize) -> usize {
     let is_kind = |place: &usize| ["location", "prefix", "scheme"].contains(&line.peek(*place));
     (at..line.words.len()).find(is_kind).unwrap_or(at)
 }
+
+/// The log formats that no rewrite changes.
+const REQUESTED_PATH_FORMATS: [&str; 2] = ["capture.req.uri", "%HP"];

@@ -169,3 +169,15 @@ fn haproxy_pattern_for_any_escape_fails_closed_on_decoded_paths() {
         .mentions("[^A-Za-z0-9._~")
         .mentions("service: b");
 }
+
+#[test]
+fn redirect_after_a_rewrite_uses_the_new_path() {
+    let site = |to: &str| caddy(&format!("handle_path /old/* {{\n redir {to}\n }}"));
+    site("https://b.org{uri}").mentions("stripPrefixRegex");
+    site("https://b.org{http.request.orig_uri}").lacks("stripPrefixRegex");
+    site("https://b.org/").lacks("stripPrefixRegex");
+    let rules =
+        |to: &str| haproxy(&format!("http-request set-path /a\n http-request redirect {to}"));
+    rules("prefix /new").mentions("replacePath");
+    rules("location /new%[capture.req.uri]").lacks("replacePath");
+}
