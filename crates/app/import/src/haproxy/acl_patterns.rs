@@ -75,7 +75,8 @@ pub(super) fn query_condition(name: &str, value: &str) -> Condition {
 
 /// Matches a query parameter against a regex for its raw value.
 pub(super) fn query_regexp_condition(name: &str, pattern: &str) -> Condition {
-    Condition::Is("QueryRegexp", vec![name.to_owned(), decode_escapes(pattern, |_| false)])
+    let with_spaces = pattern.replace(r"\+", " ");
+    Condition::Is("QueryRegexp", vec![name.to_owned(), decode_escapes(&with_spaces, |_| false)])
 }
 
 /// Converts a regex for raw text to one for the text that rules see, which `keeps` only some

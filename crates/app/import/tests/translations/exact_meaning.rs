@@ -100,6 +100,7 @@ fn haproxy_pattern_with_escapes_matches_the_decoded_request() {
         ("path_reg a%0d|%7C", r"PathRegexp(`a\x0d|\|`)"),
         ("path_beg /a%2Fb", "PathPrefix(`/a%2Fb`)"),
         ("url_param(q) a+b%2Fc", "Query(`q`, `a b/c`)"),
+        ("url_param(q) -m sub a+b%2B", r"QueryRegexp(`q`, `a b\+`)"),
     ] {
         haproxy(&format!("http-request deny if {{ {acl} }}")).mentions(rule);
     }
