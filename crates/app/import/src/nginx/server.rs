@@ -30,6 +30,9 @@ struct ServerBinding {
     family: IpFamily,
 }
 
+/// The names for which one word of `server_name` stands. `.example.org` has two.
+type NameEntry = Vec<ServerName>;
+
 /// The requests that a server handles at one entry point.
 struct VirtualHost {
     server_match: ServerMatch,
@@ -53,7 +56,7 @@ impl Reader<'_> {
                 &mut listeners,
             );
         }
-        let names: Vec<Vec<ServerName>> = blocks
+        let names: Vec<Vec<NameEntry>> = blocks
             .iter()
             .enumerate()
             .map(|(number, block)| self.parse_server_names(number, block))
@@ -116,7 +119,7 @@ impl Reader<'_> {
         bindings: &[&ServerBinding],
         family: IpFamily,
         blocks: &[&Directive],
-        names: &[Vec<ServerName>],
+        names: &[Vec<NameEntry>],
     ) -> Vec<VirtualHost> {
         let mut here = bindings.to_vec();
         here.retain(|it| [family, IpFamily::Both].contains(&it.family));
@@ -124,19 +127,22 @@ impl Reader<'_> {
         let mut named: Vec<(usize, Vec<ServerName>)> = Vec::new();
         let (mut servers, mut known) = (HashSet::new(), HashSet::new());
         for server in here.iter().map(|it| it.server_index).filter(|it| servers.insert(*it)) {
-            // The first server of an address with a given name handles it.
-            let all = names[server].iter();
-            let free: Vec<ServerName> =
-                all.filter(|name| !known.contains(*name)).cloned().collect();
-            known.extend(&names[server]);
+            // The first entry of an address with a given name handles it. nginx ignores all of
+            // `.example.org` if either of its names is taken.
+            let mut free: Vec<&NameEntry> = Vec::new();
+            for entry in &names[server] {
+                if entry.iter().all(|name| known.insert(name)) {
+                    free.push(entry);
+                }
+            }
             if free.len() < names[server].len() {
                 let lines = blocks[server].children().iter();
                 for line in lines.filter(|it| it.name() == "server_name") {
-                    let hint = "an earlier server handles this name, as it does in nginx";
+                    let hint = "a name that conflicts with an earlier one is ignored, as in nginx";
                     self.report.mark_equivalent_with_hint(&line.span, &[], hint);
                 }
             }
-            named.push((server, free));
+            named.push((server, free.into_iter().flatten().cloned().collect()));
         }
         let claims = rank_servers(&named, default.server_index).into_iter();
         let named: HashMap<_, _> = named.into_iter().collect();
@@ -193,7 +199,7 @@ impl Reader<'_> {
         }
     }
 
-    fn parse_server_names(&mut self, number: usize, block: &Directive) -> Vec<ServerName> {
+    fn parse_server_names(&mut self, number: usize, block: &Directive) -> Vec<NameEntry> {
         let mut names = Vec::new();
         for line in block.children().iter().filter(|it| it.name() == "server_name") {
             self.report.mark_equivalent(&line.span, &["http.routers.*.rule"]);
@@ -202,9 +208,12 @@ impl Reader<'_> {
                     let reason = "requests for the machine's hostname reach another server";
                     self.report.mark_broken(&line.span, reason, "write the name, and import again");
                 }
-                let found = ServerName::parse(text, number);
+                let mut entry = ServerName::parse(text, number);
                 // `build_deny_server` handles the others.
-                names.extend(found.into_iter().filter(|name| name.condition().is_some()));
+                entry.retain(|name| name.condition().is_some());
+                if !entry.is_empty() {
+                    names.push(entry);
+                }
             }
         }
         names

@@ -182,3 +182,13 @@ fn redirect_after_a_rewrite_uses_the_new_path() {
     rules("prefix /new").mentions("replacePath");
     rules("location /new%[capture.req.uri]").lacks("replacePath");
 }
+
+#[test]
+fn nginx_ignores_all_of_a_dotted_name_that_conflicts() {
+    let servers = |first: &str| {
+        let server = |name: &str| format!("server {{ server_name {name}; return 204; }}\n");
+        translated("/nginx.conf", &format!("http {{\n{}{}}}\n", server(first), server(".a.org")))
+    };
+    servers("b.org").mentions("HostRegexp");
+    servers("a.org").lacks("HostRegexp");
+}
