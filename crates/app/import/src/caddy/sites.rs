@@ -1,7 +1,7 @@
 //! Translates sites: addresses, certificates and the HTTP to HTTPS redirect.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::dynamic::RouterTls;
 use util::url::{UrlParts, split_scheme};
@@ -40,26 +40,81 @@ struct SiteBinding<'a> {
     path: String,
 }
 
-/// The order in which Caddy tries sites.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+/// The order in which Caddy tries sites. All addresses of a site on a listener count together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SitePrecedence {
-    Exact,
-    /// With the length of the site's longest host.
-    Wildcard(Reverse<usize>),
+    Exact(Reverse<LongestParts>),
+    /// An address has a wildcard or no host.
+    Wildcard(Reverse<LongestParts>),
+    /// No address has a host.
     CatchAll,
 }
 
-impl SiteBinding<'_> {
-    fn precedence(&self) -> SitePrecedence {
-        if self.hosts.iter().any(String::is_empty) {
-            return SitePrecedence::CatchAll;
+/// The lengths of the longest host and path of a site.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LongestParts {
+    host: usize,
+    path: usize,
+}
+
+impl SitePrecedence {
+    /// `has_paths` tells whether any address of the file has a path.
+    fn new(bindings: &[&SiteBinding<'_>], has_paths: bool) -> Self {
+        let literal_length = |text: &str| text.replace('*', "").len();
+        let hosts = || bindings.iter().flat_map(|it| &it.hosts);
+        let host = hosts().map(|host| literal_length(host)).max().unwrap_or(0);
+        // Among equally long paths, Caddy takes the first.
+        let path = bindings.iter().map(|it| &it.path).min_by_key(|it| Reverse(literal_length(it)));
+        let longest = LongestParts { host, path: path.map_or(0, String::len) };
+        if host == 0 {
+            Self::CatchAll
+        } else if hosts().any(|host| is_host_pattern(host)) {
+            Self::Wildcard(Reverse(longest))
+        } else if has_paths {
+            Self::Exact(Reverse(longest))
+        } else {
+            // These sites cannot overlap, so they keep the order of the file.
+            Self::Exact(Reverse(LongestParts { host: 0, path: 0 }))
         }
-        if !self.hosts.iter().any(|host| host.contains('*')) {
-            return SitePrecedence::Exact;
-        }
-        let lengths = self.hosts.iter().map(|host| host.replace('*', "").len());
-        SitePrecedence::Wildcard(Reverse(lengths.max().unwrap_or(0)))
     }
+}
+
+impl SiteBinding<'_> {
+    fn matches_any_host(&self) -> bool {
+        self.hosts.iter().any(String::is_empty)
+    }
+}
+
+/// Sorts bindings into Caddy's order. Also returns how many precede the redirects to HTTPS, which
+/// follow the last site of a listener that tests the host.
+fn sort_bindings(bindings: Vec<SiteBinding<'_>>) -> (Vec<SiteBinding<'_>>, usize) {
+    let has_paths = bindings.iter().any(|it| !it.path.is_empty());
+    let mut precedences = Vec::new();
+    for site in bindings.chunk_by(|one, next| std::ptr::eq(one.site, next.site)) {
+        for binding in site {
+            let siblings = site.iter().filter(|it| it.listener_index == binding.listener_index);
+            precedences.push(SitePrecedence::new(&siblings.collect::<Vec<_>>(), has_paths));
+        }
+    }
+    let mut ranked: Vec<_> = precedences.into_iter().zip(bindings).collect();
+    ranked.sort_by_key(|(precedence, _)| *precedence);
+    let (mut named, mut catch_alls) = (Vec::new(), Vec::new());
+    let mut listeners_with_names = BTreeSet::new();
+    for (_, binding) in ranked.into_iter().rev() {
+        if binding.matches_any_host() && !listeners_with_names.contains(&binding.listener_index) {
+            catch_alls.push(binding);
+        } else {
+            listeners_with_names.insert(binding.listener_index);
+            named.push(binding);
+        }
+    }
+    let named_count = named.len();
+    (named.into_iter().rev().chain(catch_alls.into_iter().rev()).collect(), named_count)
+}
+
+/// Returns `true` if the host of an address stands for more than one name.
+fn is_host_pattern(host: &str) -> bool {
+    host.is_empty() || host.contains('*')
 }
 
 impl Reader<'_> {
@@ -114,8 +169,7 @@ impl Reader<'_> {
                 }
             }
         }
-        jobs.sort_by_key(|job| (job.precedence(), Reverse(job.path.len())));
-        let named_count = jobs.partition_point(|job| job.precedence() != SitePrecedence::CatchAll);
+        let (jobs, named_count) = sort_bindings(jobs);
         for index in 0..named_count {
             self.translate_site(&jobs[index], &jobs[index + 1..]);
         }
@@ -264,7 +318,7 @@ impl Reader<'_> {
             }
             name => name,
         };
-        let any_host = binding.hosts.iter().any(String::is_empty);
+        let any_host = binding.matches_any_host();
         let hosts = match any_host {
             true => Condition::Always,
             false => Condition::any(binding.hosts.iter().map(|host| host_condition(host))),
@@ -285,7 +339,8 @@ impl Reader<'_> {
         let server = self.server_options_for(&self.model.listeners[binding.listener_index].address);
         let is_tls = self.model.listeners[binding.listener_index].is_tls;
         let mut matchers = NamedMatchers::new(is_tls, server.client_ip_source());
-        if !binding.hosts.iter().any(|it| it.is_empty() || it.contains('*')) {
+        let has_pattern = binding.hosts.iter().any(|host| is_host_pattern(host));
+        if !has_pattern {
             matchers.hosts.clone_from(&binding.hosts);
         }
         let mut items = self.translate_block(site.lines(), &context, &mut matchers, true);
@@ -295,7 +350,7 @@ impl Reader<'_> {
         }
         // Otherwise a later site for the same hosts would handle the remaining requests.
         let may_overlap =
-            |host: &String| host.is_empty() || host.contains('*') || binding.hosts.contains(host);
+            |host: &String| has_pattern || is_host_pattern(host) || binding.hosts.contains(host);
         let is_caught = later.iter().any(|other| {
             other.listener_index == binding.listener_index && other.hosts.iter().any(may_overlap)
         });

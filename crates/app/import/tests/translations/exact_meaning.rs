@@ -192,3 +192,16 @@ fn nginx_ignores_all_of_a_dotted_name_that_conflicts() {
     servers("b.org").mentions("HostRegexp");
     servers("a.org").lacks("HostRegexp");
 }
+
+#[test]
+fn caddy_site_is_ranked_by_all_its_addresses() {
+    let check = |loser: &str, winner: &str| {
+        let sites = [(loser, "b"), (winner, "c")];
+        let sites =
+            sites.map(|(address, to)| format!("{address} {{\n reverse_proxy {to}:80\n}}\n"));
+        translated("/Caddyfile", &sites.concat()).mentions("priority: 10\n      service: b");
+    };
+    check("http://*.shop.org", "http://, http://www.shop.org");
+    check("http://a.org/x*, http://*.b.org/x*", "http://a.org");
+    check("http://a.org/x*", "http://a.org, http://www.a.org");
+}
