@@ -72,12 +72,14 @@ impl Reader<'_> {
         }
         self.parse_errors.append(&mut matchers.parse_errors);
         let mut context = context.clone();
-        let mut roots = Vec::new();
+        let mut roots: Vec<(Condition, String)> = Vec::new();
         for (line, matched, _) in &found {
             match line.name() {
                 "root" => {
                     let root = line.consume_word(1 + usize::from(matched.is_explicit));
                     let root = self.parse_template(root).as_constant().unwrap_or(root).to_owned();
+                    // Caddy runs both of two neighbors with the same matcher, so the later wins.
+                    roots.pop_if(|(condition, _)| *condition == matched.condition);
                     roots.push((matched.condition.clone(), root));
                 }
                 "file_server" if matched.condition == Condition::Always => {

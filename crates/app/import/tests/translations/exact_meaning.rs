@@ -205,3 +205,8 @@ fn caddy_site_is_ranked_by_all_its_addresses() {
     check("http://a.org/x*, http://*.b.org/x*", "http://a.org");
     check("http://a.org/x*", "http://a.org, http://www.a.org");
 }
+
+#[test]
+fn later_of_two_caddy_roots_with_the_same_matcher_wins() {
+    caddy("root * /one\n root * /two\n file_server").mentions("root: /two").lacks("root: /one");
+}
