@@ -40,6 +40,12 @@ impl Reader<'_> {
     ) -> Option<FlowEffect> {
         let span = &line.span;
         let (regex, replacement) = match (line.name(), &line.consume_arguments()[..]) {
+            // Caddy compares such a pattern with the encoded path, and middlewares do not.
+            ("uri", ["strip_prefix" | "strip_suffix" | "replace", pattern, ..])
+                if pattern.contains('%') =>
+            {
+                return Some(self.deny_unsupported_rewrite(span));
+            }
             ("uri", ["strip_prefix", prefix]) => {
                 let stripped = format!("/{}", prefix.trim_matches('/'));
                 let item = self.strip_prefix_item(line, &stripped)?;

@@ -210,3 +210,9 @@ fn caddy_site_is_ranked_by_all_its_addresses() {
 fn later_of_two_caddy_roots_with_the_same_matcher_wins() {
     caddy("root * /one\n root * /two\n file_server").mentions("root: /two").lacks("root: /one");
 }
+
+#[test]
+fn caddy_uri_pattern_with_an_escape_fails_closed() {
+    caddy("uri strip_prefix /a%20b\n reverse_proxy b:80").is_closed_by(2);
+    caddy("uri replace /a%20b /c\n reverse_proxy b:80").is_closed_by(2);
+}
