@@ -53,6 +53,13 @@ pub(super) fn random_site(random: &mut Random) -> Vec<Directive> {
     vec![block(format!("{host}:{}", super::PORT_TEMPLATE), items)]
 }
 
+/// Returns `true` for a target such as `/openapi/`. Without `/open`, Caddy sends the invalid target
+/// `api/`, whereas Ferrovia sends `/api/` and applies the rules for it.
+pub(super) fn joins_two_prefixes(target: &str) -> bool {
+    let (target, words) = (target.to_lowercase(), ["api", "old", "open", "staff"]);
+    words.iter().any(|first| words.iter().any(|next| target.contains(&format!("{first}{next}"))))
+}
+
 /// A named matcher.
 fn random_matcher(random: &mut Random, name: &str) -> Directive {
     let mut tests: Vec<String> = Vec::new();

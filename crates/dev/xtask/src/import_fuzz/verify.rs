@@ -13,7 +13,7 @@ use super::directive::{
     BlockStyle, Directive, indices_by_line, indices_containing, remove_directives,
 };
 use super::source_proxy::{FIRST_SITE, Focus, GeneratedConfig, SourceProxy};
-use super::{PORT_TEMPLATE, routing};
+use super::{PORT_TEMPLATE, caddy, routing};
 
 /// Checks that an imported configuration does what the original does.
 pub(super) struct ImportVerifier {
@@ -70,7 +70,9 @@ pub(super) struct Difference {
 impl Difference {
     fn counts_for(&self, configuration: &GeneratedConfig) -> bool {
         if configuration.focus == Focus::Access {
-            return self.opens || self.denied_with.is_some();
+            let is_caddy = configuration.source_proxy == SourceProxy::Caddy;
+            let is_invalid = is_caddy && caddy::joins_two_prefixes(&self.target);
+            return !is_invalid && (self.opens || self.denied_with.is_some());
         }
         // HAProxy compares a query as it was sent, and rules compare it as an upstream decodes it.
         let has_escape = self.target.split_once('?').is_some_and(|(_, query)| query.contains('%'));
