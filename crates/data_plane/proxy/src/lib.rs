@@ -20,6 +20,7 @@
 //! - The order of TLS handshakes in a reconnect storm: `handshake_queue.rs`
 //! - QUIC packet steering to workers and processes: `quic/socket_group.rs`,
 //!   `quic/upgrade_forwarding.rs`
+//! - Filling the packets of a busy QUIC socket: `quic/small_packets.rs`
 //! - TCP: `tcp/match_route.rs` picks the router, `tcp/connect.rs` the server; `relay.rs` copies
 //!   bytes, also for WebSockets; `tcp/dead_peer.rs` ends connections to a host without power
 //! - UDP: `udp/`

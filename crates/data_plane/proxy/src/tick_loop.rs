@@ -79,7 +79,7 @@ async fn wait_for_tick(worker: &Worker, swept_at: Instant, is_busy: bool) {
 }
 
 /// Returns this thread's CPU time.
-fn thread_cpu_time() -> Duration {
+pub(crate) fn thread_cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).unwrap_or_default()
 }

@@ -245,6 +245,13 @@ impl Session {
         });
     }
 
+    /// Returns `true` if at least `count` requests are open, and no upload needs acknowledgments
+    /// or credit to continue.
+    pub(crate) fn awaits_responses(&self, count: usize) -> bool {
+        self.streams.borrow().len() >= count
+            && self.receive_window.borrow().stall_check_at.is_none()
+    }
+
     /// Returns `true` until the final GOAWAY.
     pub(super) fn accepts_requests(&self) -> bool {
         self.goaway_state.get() != GoAwayState::Final

@@ -28,6 +28,7 @@ use tls::quic::QuicTokenKeys;
 use super::connection_id::SteeringIdGenerator;
 use super::liveness_probe::LivenessProbe;
 use super::ready_list::{QuicConnection, ReadyList};
+use super::small_packets::{self, SMALL_PACKET_BYTES_MAX, SmallPackets};
 use super::socket::{ReceivedDatagram, Socket};
 use super::socket_group::{ShutdownState, SocketJob};
 use super::timers::TimerQueue;
@@ -37,6 +38,7 @@ use crate::http3::Session;
 use crate::listener::EntryPoint;
 use crate::observe::certificate_rejection_log::log_quic_failure;
 use crate::scheduler;
+use crate::tick_loop::thread_cpu_time;
 use crate::worker::Worker;
 use crate::worker_pool::LoadGuard;
 
@@ -78,6 +80,7 @@ struct Endpoint {
     pending_connection: Option<ConnectionHandle>,
     /// Requests started in this turn.
     started_request_count: usize,
+    small_packets: SmallPackets,
 }
 
 /// The endpoint's state for one connection.
@@ -90,6 +93,8 @@ struct ConnectionEntry {
     scheduled_deadline: Option<Instant>,
     /// Liveness probe, so that shutdown does not wait for a dead client.
     probe: Option<LivenessProbe>,
+    /// It sends nothing until then, so that its small responses share a packet.
+    paused_until: Option<Instant>,
 }
 
 enum State {
@@ -195,9 +200,9 @@ impl Endpoint {
             send_buffer: Vec::new(),
             response_buffer: Vec::new(),
             receive_queue: VecDeque::new(),
-
             pending_connection: None,
             started_request_count: 0,
+            small_packets: SmallPackets::new(Instant::now(), thread_cpu_time()),
         })
     }
 
@@ -409,10 +414,15 @@ impl Endpoint {
     }
 
     fn transmit_connection(&mut self, connection: ConnectionHandle, now: Instant) {
-        let Some(entry) = self.connections.get(&connection) else { return };
+        let Some(entry) = self.connections.get_mut(&connection) else { return };
         let transport = Rc::clone(&entry.transport);
         transport.begin_turn();
+        entry.paused_until.take_if(|end| *end <= now);
+        if entry.paused_until.is_some() {
+            return self.schedule_timer(connection);
+        }
         self.process_events(connection, now);
+        let mut sent_bytes = 0;
         for turn in 1.. {
             self.send_buffer.clear();
             let (max_segments, out) = (self.socket.max_gso_segments(), &mut self.send_buffer);
@@ -430,6 +440,13 @@ impl Endpoint {
                 transport.wake();
                 return;
             }
+            sent_bytes += transmit.size;
+        }
+        if (1..=SMALL_PACKET_BYTES_MAX).contains(&sent_bytes)
+            && self.small_packets.record(now, thread_cpu_time)
+            && let Some(entry) = self.connections.get_mut(&connection)
+        {
+            entry.pause_if_busy(now);
         }
         self.schedule_timer(connection);
     }
@@ -444,10 +461,10 @@ impl Endpoint {
         };
         let is_open = matches!(entry.state, State::Open { .. });
         let probe = entry.probe.as_ref().filter(|_| is_open).map(|probe| probe.deadline);
-        let next = [state_deadline, probe, entry.transport.with_quic(Connection::poll_timeout)]
-            .into_iter()
-            .flatten()
-            .min();
+        let deadlines =
+            [state_deadline, probe, entry.transport.with_quic(Connection::poll_timeout)];
+        // Nothing else can be done before a pause ends.
+        let next = entry.paused_until.or_else(|| deadlines.into_iter().flatten().min());
         if let Some(next) = next.filter(|next| entry.scheduled_deadline.is_none_or(|at| *next < at))
         {
             self.timers.add(next, connection);
@@ -457,6 +474,15 @@ impl Endpoint {
 }
 
 impl ConnectionEntry {
+    /// Pauses the connection if more responses are likely to be ready soon.
+    fn pause_if_busy(&mut self, now: Instant) {
+        if let State::Open { session, .. } = &self.state
+            && session.awaits_responses(small_packets::OPEN_REQUESTS_MIN)
+        {
+            self.paused_until = Some(now + small_packets::PAUSE);
+        }
+    }
+
     /// Marks the connection as closed and aborts its streams. Returns `true` if it was still in the
     /// handshake.
     fn close(&mut self) -> bool {

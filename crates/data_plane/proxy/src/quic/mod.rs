@@ -11,6 +11,7 @@ mod connection_id;
 mod endpoint;
 mod liveness_probe;
 pub(crate) mod ready_list;
+mod small_packets;
 mod socket;
 pub(crate) mod socket_group;
 mod socket_group_registry;

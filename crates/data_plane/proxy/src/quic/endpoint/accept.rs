@@ -65,6 +65,7 @@ impl Endpoint {
                     state,
                     scheduled_deadline: None,
                     probe: None,
+                    paused_until: None,
                 };
                 self.connections.insert(connection, entry);
                 self.handshake_count += 1;
