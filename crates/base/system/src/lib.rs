@@ -40,7 +40,8 @@ pub use own::processes::{
 pub use own::streams::{
     ACCEPT_INHERITS_OPTIONS, HAS_UNSENT_LIMIT, NO_SIGNAL, RECV_CLOEXEC, SEND_MORE, SOCKET_CLOEXEC,
     defer_handshake_ack, drop_incoming_packets, open_pipe, send_file, send_to_abstract_socket,
-    set_receive_low_watermark, set_unsent_limit, splice_bytes, tcp_delivery, tcp_keepalive,
+    set_pipe_capacity, set_receive_low_watermark, set_unsent_limit, splice_bytes, tcp_delivery,
+    tcp_keepalive, tee_bytes,
 };
 pub use private_files::{
     create_private_directory, private_file_options, replace_file, sync_directory, write_synced,

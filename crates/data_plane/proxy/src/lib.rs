@@ -24,7 +24,8 @@
 //! - TCP: `tcp/match_route.rs` picks the router, `tcp/connect.rs` the server; `relay.rs` copies
 //!   bytes, also for WebSockets; `tcp/dead_peer.rs` ends connections to a host without power
 //! - UDP: `udp/`
-//! - Zero-copy with `splice`: `net/pipe_pool.rs`; `http1/splice.rs` for responses
+//! - Zero-copy with `splice`: `net/pipe_pool.rs`; `http1/splice.rs` for responses,
+//!   `net/body_copies.rs` for popular bodies in memory
 //! - Running short of memory or file descriptors: `overload/`; `work.rs` counts what each service
 //!   holds, through `current_work.rs`. `accept_pause.rs` pauses listeners, and
 //!   `coarse_clock.rs` picks the idle clients to close

@@ -24,6 +24,7 @@ pub(crate) async fn run(worker: &Worker) {
         }
         worker.server_watches.notify_down(worker.clock.coarse_now());
         worker.observers.flush();
+        worker.body_copies.close_in_shortage();
         if net::were_descriptors_short() && DescriptorUse::measure() >= DescriptorUse::CloseIdle {
             worker.clock.evict_idle();
         }
@@ -43,6 +44,7 @@ pub(crate) async fn run(worker: &Worker) {
             }
             worker.connection_pool.sweep(now);
             worker.pipes.close_idle();
+            worker.body_copies.sweep();
             net::start_keep_alives();
             let lacks_descriptors = net::recheck_descriptors();
             worker.workers.overload.has_descriptor_baseline.fetch_and(lacks_descriptors, Relaxed);
@@ -62,6 +64,7 @@ async fn wait_for_tick(worker: &Worker, swept_at: Instant, is_busy: bool) {
         || worker.index == 0
         || !worker.connection_pool.is_empty()
         || worker.pipes.has_idle()
+        || !worker.body_copies.is_empty()
         || net::has_new_sockets()
         || !worker.server_watches.is_empty();
     let sweep_at = swept_at + if needs_sweep { SWEEP_INTERVAL } else { IDLE_SWEEP_INTERVAL };

@@ -18,7 +18,7 @@ use crate::handshake_queue::HandshakeQueue;
 use crate::header_pool::HeaderListPool;
 use crate::listener::EntryPoint;
 use crate::multiplexed::flood::AbuseCounters;
-use crate::net::PipePool;
+use crate::net::{BodyCopies, PipePool};
 use crate::observe::{FailureLog, Observers};
 use crate::overload::blame::Blame;
 use crate::scheduler::{Scheduler, TimeShare};
@@ -39,6 +39,7 @@ pub(crate) struct Worker {
     pub(crate) server_watches: ServerWatches,
     pub(crate) header_pool: Rc<HeaderListPool>,
     pub(crate) pipes: Rc<PipePool>,
+    pub(crate) body_copies: BodyCopies,
     pub(crate) runners: RunnerPools,
     pub(crate) hostname: HeaderValue,
     pub(crate) observers: Rc<Observers>,
@@ -83,6 +84,7 @@ impl Worker {
                 server_watches: ServerWatches::default(),
                 header_pool,
                 pipes: Rc::default(),
+                body_copies: BodyCopies::default(),
                 runners: RunnerPools::default(),
                 hostname: hostname(),
                 observers: Rc::new(observers),

@@ -153,6 +153,23 @@ pub fn splice_bytes(from: impl AsFd, to: impl AsFd, limit: usize) -> io::Result<
     Ok(rustix::pipe::splice(from, None, to, None, limit, flags)?)
 }
 
+/// Lets a pipe hold at least this many bytes.
+///
+/// # Errors
+/// If the system call fails, as when the user's pipes exceed `fs.pipe-user-pages-soft`.
+pub fn set_pipe_capacity(pipe: impl AsFd, bytes: usize) -> io::Result<()> {
+    Ok(rustix::pipe::fcntl_setpipe_size(pipe, bytes).map(drop)?)
+}
+
+/// Appends the first bytes of a pipe to another, without consuming or copying them, or blocking.
+///
+/// # Errors
+/// If the system call fails.
+#[inline]
+pub fn tee_bytes(from: impl AsFd, to: impl AsFd, limit: usize) -> io::Result<usize> {
+    Ok(rustix::pipe::tee(from, to, limit, SpliceFlags::NONBLOCK)?)
+}
+
 /// Sends a datagram to a Unix socket in the abstract namespace.
 ///
 /// # Errors

@@ -97,6 +97,18 @@ pub fn splice_bytes(_: impl AsFd, _: impl AsFd, _: usize) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// # Errors
+/// Always.
+pub fn set_pipe_capacity(_: impl AsFd, _: usize) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// # Errors
+/// Always.
+pub fn tee_bytes(_: impl AsFd, _: impl AsFd, _: usize) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Not supported: only Linux has abstract socket names.
 ///
 /// # Errors

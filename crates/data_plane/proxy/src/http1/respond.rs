@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use ::exchange::{Body, BodyError, BodyFrame, Response};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use codec::{BodyLength, ConnectionHeader, RequestHead};
 use http::header::DATE;
 use http::{Method, StatusCode, Version};
@@ -15,6 +15,7 @@ use http::{Method, StatusCode, Version};
 use crate::entry_point_settings::EntryPointSettings;
 use crate::http1::connection_state::ClientConnection;
 use crate::http1::splice::{BodyChunk, ZeroCopyState};
+use crate::net::BodyCopies;
 use crate::scheduler;
 use crate::upstream::ResponseBody;
 use crate::worker::Worker;
@@ -107,8 +108,12 @@ pub(crate) async fn send(
     client.timer.set(client.deadlines.response_deadline(&worker.clock, options.write_timeout));
     let sent = match &mut response.body {
         Body::Full(bytes) => {
-            let bytes = std::mem::take(bytes);
+            let mut bytes = std::mem::take(bytes);
             client.transfer_stats.add_sent(bytes.len());
+            if BodyCopies::is_candidate(&bytes) {
+                let sent = worker.body_copies.try_send(&mut client.socket.borrow_mut(), &bytes);
+                bytes.advance(sent);
+            }
             client.socket.borrow_mut().queue_last(bytes);
             poll_fn(|context| poll_flush(client, context)).await
         }

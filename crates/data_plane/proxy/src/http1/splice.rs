@@ -170,13 +170,8 @@ fn poll_sendfile(
         Poll::Ready(next) => next?,
         Poll::Pending => return Some(Poll::Pending),
     };
-    if !socket.is_drained() {
-        // The head shares a packet with the start of the file.
-        let written = socket.stream.write_corked(&socket.write_buffer).ok()?;
-        socket.consume_written(written);
-        if !socket.is_drained() {
-            return None;
-        }
+    if !socket.write_head_corked() {
+        return None;
     }
     match watch_write(socket.stream.poll_send_file(context, next.file, next.offset, next.length)) {
         Poll::Ready(Ok(sent)) if sent > 0 => {

@@ -364,6 +364,17 @@ impl BufferedSocket {
         is_long
     }
 
+    /// Writes a queued head in cleartext, so that it shares a packet with the start of the body that
+    /// must follow. Returns `true` if nothing is left.
+    pub(crate) fn write_head_corked(&mut self) -> bool {
+        if !self.is_drained()
+            && let Ok(written) = self.stream.write_corked(&self.write_buffer)
+        {
+            self.consume_written(written);
+        }
+        self.is_drained()
+    }
+
     /// Returns `true` if no large chunk is queued, so more can be.
     pub(crate) fn can_queue(&self) -> bool {
         self.large_chunk.is_empty() && self.chunk_suffix.is_empty()

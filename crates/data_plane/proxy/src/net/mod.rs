@@ -3,6 +3,7 @@
 //! The data plane's only socket layer: listen, accept, connect, read and write. An io_uring driver
 //! could replace this module without affecting the rest.
 
+mod body_copies;
 mod buffered_socket;
 mod chunk_sizer;
 mod dialed_stream;
@@ -32,6 +33,7 @@ pub(crate) use system::is_resource_exhaustion;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
+pub(crate) use self::body_copies::BodyCopies;
 pub(crate) use self::buffered_socket::{BufferedSocket, ReadSize};
 pub(crate) use self::chunk_sizer::{CHUNK_BULK, CHUNK_DEFAULT, CHUNK_MAX};
 pub(crate) use self::dialed_stream::DialedStream;

@@ -39,6 +39,7 @@ pub(super) fn causes_shortage(worker: &Worker, load: &ServiceLoad) -> bool {
     {
         return false;
     }
+    worker.body_copies.close_in_shortage();
     worker.connection_pool.close_idle();
     is_scarce()
 }

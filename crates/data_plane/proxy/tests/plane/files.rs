@@ -1,9 +1,11 @@
 //! Static file responses, with regular reads and with sendfile.
 
 use std::io::{Read, Write};
+use std::os::unix::fs::FileExt;
 
 use config::dynamic::{FileServer, Service};
 use testkit::temp_dir::TempDir;
+use testkit::wait::eventually;
 
 use crate::support::raw_http2_client::Frames;
 use crate::support::tls::connect;
@@ -12,7 +14,7 @@ use crate::support::{Rig, Setup, get};
 /// A data plane that serves a folder, which goes with it.
 struct Site {
     rig: Rig,
-    _root: TempDir,
+    root: TempDir,
 }
 
 impl Site {
@@ -25,7 +27,7 @@ impl Site {
             FileServer { root: root.to_string_lossy().into_owned(), ..FileServer::default() };
         let app = Service { files: Some(files), ..Service::default() };
         let rig = Setup { is_tls, ..Setup::with_services(vec![("app", app)]) }.start();
-        Self { rig, _root: root }
+        Self { rig, root }
     }
 }
 
@@ -55,6 +57,34 @@ fn files_of_all_lengths_arrive_whole() {
     assert!(answer.body == numbers(3_000_000)[1_000_000..=2_000_000]);
     client.send(get("/none"));
     assert_eq!(client.answer().status, 404);
+}
+
+#[test]
+fn popular_file_that_is_overwritten_does_not_change_queued_responses() {
+    const LENGTH: usize = 128 << 10;
+    let site = Site::new("popular", false);
+    let (request, old, new) = (get(&format!("/{LENGTH}")), numbers(LENGTH), vec![7; LENGTH]);
+    let (mut reader, mut laggard) = (site.rig.client(), site.rig.client());
+    for _ in 0..40 {
+        reader.send(&request);
+        assert!(reader.answer().body == old);
+    }
+    // These responses exceed the socket's buffers.
+    laggard.send(request.repeat(40));
+    assert!(laggard.answer().body == old);
+    let path = site.root.path().join(LENGTH.to_string());
+    let file = std::fs::File::options().write(true).open(path).expect("the file");
+    file.write_all_at(&new, 0).expect("room on the disk");
+    eventually("the new version", || {
+        reader.send(&request);
+        reader.answer().body == new
+    });
+    let mut is_new = false;
+    for _ in 1..40 {
+        let body = laggard.answer().body;
+        is_new |= body != old;
+        assert!(body == *if is_new { &new } else { &old });
+    }
 }
 
 #[test]
