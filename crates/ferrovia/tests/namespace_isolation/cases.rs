@@ -373,6 +373,15 @@ fn another_namespaces_prefix_does_not_raise_an_exact_path_above_a_guard() {
 }
 
 #[test]
+fn path_that_is_held_back_passes_its_requests_to_the_first_guard() {
+    check(&cluster(&[
+        Site { is_exact: true, ..public(SHOP[1], Api::Nginx, APP, "/admin") },
+        guarded(GUEST, Api::Ingress, "/", Guard::Login),
+        guarded(Slot(7), Api::Nginx, "/admin", Guard::SubjectLogin),
+    ]));
+}
+
+#[test]
 fn client_certificates_that_arrive_after_a_route_make_it_guarded() {
     let sites = cluster(&[
         public(Slot(5), Api::IngressRoute, APP, "/admin"),

@@ -92,7 +92,17 @@ impl RouterIndex {
         view: &'v RequestView<'v>,
         raised: &'a IndexedRouter,
     ) -> &'a IndexedRouter {
-        self.search_among(view, |other| raised.is_held_back_by(other)).best_match.unwrap_or(raised)
+        let find =
+            |accepts: &dyn Fn(&IndexedRouter) -> bool| self.search_among(view, accepts).best_match;
+        let Some(guarded) = find(&|other| raised.is_held_back_by(other)) else { return raised };
+        // The path that has caused the raise may be guarded too, and then keeps its place.
+        let lies_between = |other: &IndexedRouter| {
+            other.host_rank.is_protected
+                && other.has_rank_of(raised)
+                && other.sort_key() < guarded.sort_key()
+                && !other.is_held_back_by(guarded)
+        };
+        find(&lies_between).unwrap_or(guarded)
     }
 
     #[inline(never)]
