@@ -382,6 +382,16 @@ fn path_that_is_held_back_passes_its_requests_to_the_first_guard() {
 }
 
 #[test]
+fn another_providers_public_route_does_not_pass_a_guarded_host_to_a_wildcard() {
+    check(&cluster(&[
+        public(SHOP_EU, Api::Nginx, WILDCARD, "/admin"),
+        Site { host: WILDCARD, ..guarded(GUEST, Api::Nginx, "", Guard::Certificate) },
+        public(SHOP[0], Api::IngressRoute, WILDCARD, "/admin"),
+        guarded(Slot(5), Api::Nginx, "", Guard::AllowList),
+    ]));
+}
+
+#[test]
 fn client_certificates_that_arrive_after_a_route_make_it_guarded() {
     let sites = cluster(&[
         public(Slot(5), Api::IngressRoute, APP, "/admin"),

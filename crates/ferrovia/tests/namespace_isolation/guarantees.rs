@@ -106,13 +106,20 @@ fn check_isolation(
             continue;
         }
         let after = &together[&probe];
-        // A guarded wildcard is not passed over for another provider. It serves this client on its
-        // other hostnames anyway.
+        // A guarded wildcard is not passed over for another provider's guarded route. It serves this
+        // client on its other hostnames anyway.
+        let is_guarded = |site: &Site| {
+            let mut neighbors = cluster.sites.iter().filter(|it| probe.has_host_of(it));
+            site.guard.is_some()
+                || site.extra == Some(Extra::ClientMarks)
+                || site.reference.is_some()
+                || !cluster.defaults.is_empty()
+                || neighbors.any(|it| it.api == site.api && it.asks_for_certificate())
+        };
         let is_guarded_wildcard = |site: &Site| {
-            let has_waf = site.extra == Some(Extra::ClientMarks);
-            let is_guarded =
-                site.guard.is_some() || has_waf || probe.is_tls() && !cluster.defaults.is_empty();
-            is_guarded && has_narrower_host(&alone, site, probe)
+            let mut rivals =
+                cluster.sites.iter().filter(|it| it.api != site.api && probe.is_for(it));
+            is_guarded(site) && has_narrower_host(&alone, site, probe) && rivals.any(is_guarded)
         };
         let mut serving = pods(after).filter_map(|pod| alone.site(pod.slot));
         // If another namespace's older route displaces the guarded one, its public twin remains.

@@ -129,6 +129,11 @@ impl RouterIndex {
                 && router.sort_key() < next.sort_key()
                 && !router.has_provider_of(next)
         };
-        find(&guards_against_next).unwrap_or(next)
+        let Some(wildcard) = find(&guards_against_next) else { return next };
+        // If the more specific host is guarded too, the wildcard may admit a client that it denies.
+        let narrower = find(&|router| wildcard.yields_to(router) && competes(router));
+        let is_safe =
+            |it: &&IndexedRouter| it.host_rank.is_protected && !next.host_rank.is_protected;
+        narrower.filter(is_safe).unwrap_or(wildcard)
     }
 }
