@@ -232,7 +232,8 @@ fn check_breaking(
             || pods(after).all(|pod| cluster.site(pod.slot).is_some_and(is_guarded_twin))
             || has_lost_precedence(cluster, damaged, *probe, after)
             || has_ended_tls_conflict(cluster, damaged, *probe, after)
-            || has_yielding_guard(cluster, damaged, *probe);
+            || has_yielding_guard(cluster, damaged, *probe)
+            || has_lost_borrowed_guard(cluster, damaged, *probe, after);
         if is_denied(cluster, valid, *probe) && !is_exempt {
             require(pods(after).next().is_none(), "breaking never admits", describe)?;
         }
@@ -279,6 +280,20 @@ fn has_yielding_guard(cluster: &Cluster, damaged: &Site, probe: Probe) -> bool {
         cluster.sites.iter().filter(|site| site.guard.is_some() && probe.is_for(site));
     let yields = |site: &Site| site.api != damaged.api && has_narrower_host(cluster, site, probe);
     damaged.guard.is_none() && guarded.any(yields)
+}
+
+/// Returns `true` if a route had only the guard of the damaged site's Service, and fails with that.
+/// The Service's own pods must stay out of reach.
+fn has_lost_borrowed_guard(
+    cluster: &Cluster,
+    damaged: &Site,
+    probe: Probe,
+    replies: &BTreeSet<Reply>,
+) -> bool {
+    let borrows = |site: &Site| site.guard.is_none() && names_service_of(site, damaged.slot);
+    damaged.guard_place == Place::Service
+        && cluster.sites.iter().any(|site| probe.is_for(site) && borrows(site))
+        && pods(replies).all(|pod| pod.slot != damaged.slot)
 }
 
 /// Returns `true` if a conflict with the damaged site's TLS options had kept a member from showing
