@@ -50,14 +50,14 @@ pub async fn watch_source(mut feed: impl RemoteSource, context: ProviderContext)
     let mut signals = context.clone();
     let mut memory = RetainedSources::default();
     let mut failures = 0_u32;
-    let mut previous_duration = Duration::MAX;
+    let mut previous_duration = Duration::ZERO;
     loop {
         let round = async {
             let started_at = Instant::now();
             match feed.read().await {
                 Ok(mut delivery) => {
                     failures = 0;
-                    // One stalled read does not make a source slow.
+                    // One stalled read does not make a source slow, even if it is the first.
                     let duration = started_at.elapsed();
                     let read_duration =
                         duration.min(mem::replace(&mut previous_duration, duration));
@@ -203,6 +203,7 @@ const SAFETY_POLL_READ_FACTOR: u32 = 100;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::context::{ControlRequests, ReportMailbox};
 
     fn delivery(names: &[&str]) -> UnmergedProviderConfig {
         let source =
@@ -259,6 +260,37 @@ mod tests {
             assert_eq!(started_at.elapsed().as_secs(), expected_seconds);
             assert!(source.has_started_over);
         }
+    }
+
+    /// A quiet source whose reads take three seconds. It records when they start.
+    struct SlowSource<'a>(&'a mut Vec<Instant>);
+
+    impl RemoteSource for SlowSource<'_> {
+        async fn read(&mut self) -> Result<UnmergedProviderConfig, Diagnostic> {
+            self.0.push(Instant::now());
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            Ok(delivery(&[]))
+        }
+
+        async fn changed(&mut self) -> Result<(), Diagnostic> {
+            std::future::pending().await
+        }
+
+        fn relies_on_notifications(&self) -> bool {
+            true
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_second_slow_read_delays_the_safety_poll() {
+        let mailbox = Arc::new(ReportMailbox::new(Arc::default(), Vec::new()));
+        let requests = tokio::sync::watch::Sender::new(ControlRequests::default());
+        let context = ProviderContext::new(mailbox, requests.subscribe());
+        let (mut reads, started_at) = (Vec::new(), Instant::now());
+        let watching = watch_source(SlowSource(&mut reads), context);
+        let _ = tokio::time::timeout(Duration::from_secs(400), watching).await;
+        let seconds = Vec::from_iter(reads.iter().map(|time| (*time - started_at).as_secs()));
+        assert_eq!(seconds, [0, 63, 366]);
     }
 
     #[test]
