@@ -259,13 +259,13 @@ impl KvStore for RedisKvStore<'_> {
             tokio::time::sleep(POLL_INTERVAL).await;
             return Ok(());
         };
-        let has_sentinel = self.settings.sentinel.is_some();
+        // A frozen master keeps its connections open after a failover.
+        let pause = if self.settings.sentinel.is_some() { POLL_INTERVAL } else { PING_INTERVAL };
         let is_connected = loop {
             let mut messages = notices.on_message();
             tokio::select! {
                 notice = messages.next() => break notice.is_some(),
-                // A frozen master keeps its connections open after a failover.
-                () = tokio::time::sleep(POLL_INTERVAL), if has_sentinel => drop(messages),
+                () = tokio::time::sleep(pause) => drop(messages),
             }
             if !responds_to_ping(notices).await {
                 break false;
@@ -382,11 +382,34 @@ fn escape_glob(text: &str) -> String {
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Finds a dead connection. A read scans the whole database, so safety polls can be far apart.
+const PING_INTERVAL: Duration = Duration::from_secs(60);
 const BATCH_SIZE: usize = 500;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_connection_is_dropped_without_a_safety_poll() {
+        let login = connection_info("", "", 0);
+        let (commands, _command_peer) = tokio::io::duplex(1024);
+        let (notices, _notice_peer) = tokio::io::duplex(1024);
+        let connected = handshake(&login, Box::new(commands)).await;
+        let (command_connection, driver) = connected.map_err(|it| it.0).expect("a connection");
+        let link = RedisConnectionPair {
+            command_connection,
+            driver,
+            notifications: Some(PubSub::new(&login, notices).await.expect("a connection")),
+            endpoint: String::new(),
+            needs_check: false,
+        };
+        let settings = Settings::default();
+        let mut store =
+            RedisKvStore { settings: &settings, root: String::new(), connections: Some(link) };
+        let _ = tokio::time::timeout(Duration::from_secs(75), store.changed()).await;
+        assert!(store.connections.is_none());
+    }
 
     #[tokio::test]
     async fn sentinel_latency_and_random_strategies_order_nodes() {
