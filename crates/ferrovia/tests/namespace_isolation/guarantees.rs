@@ -237,8 +237,12 @@ fn check_breaking(
         if is_denied(cluster, valid, *probe) && !is_exempt {
             require(pods(after).next().is_none(), "breaking never admits", describe)?;
         }
-        // A site with another's Service may be a second bad object.
-        let mut matching = cluster.sites.iter().filter(|site| probe.is_for(site));
+        // A site with another's Service may be a second bad object, which also ends its TLS conflicts.
+        let shapes_handshake = |site: &Site| {
+            probe.is_tls() && probe.has_host_of(site) && names_service_of(site, damaged.slot)
+        };
+        let mut matching =
+            cluster.sites.iter().filter(|site| probe.is_for(site) || shapes_handshake(site));
         if matching.any(|site| site.foreign_backend().is_some()) {
             continue;
         }
