@@ -1,4 +1,22 @@
-//! Symbolic description of path rewrites.
+//! Symbolic description of path and query rewrites.
+
+/// A change of the query that the source proxy makes and no middleware does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum QueryRewrite {
+    /// Any parameter may have changed.
+    Replaced,
+    /// These parameters were added to the client's.
+    Extended(Vec<String>),
+}
+
+impl QueryRewrite {
+    pub(crate) fn changes(&self, parameter: &str) -> bool {
+        match self {
+            Self::Replaced => true,
+            Self::Extended(names) => names.iter().any(|name| name == parameter),
+        }
+    }
+}
 
 /// How the current path relates to the requested path.
 #[derive(Clone, Debug, PartialEq, Eq)]

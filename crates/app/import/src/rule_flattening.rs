@@ -10,7 +10,7 @@ use crate::condition::Condition;
 use crate::header_order::{append, sort_response_steps};
 use crate::middleware_steps::{HeaderTarget, MiddlewareStep};
 use crate::model::{ConfigModel, RuleDraft};
-use crate::path_rewrite::PathRewrite;
+use crate::path_rewrite::{PathRewrite, QueryRewrite};
 use crate::source_files::SourceSpan;
 use crate::yaml::YamlValue;
 
@@ -36,6 +36,8 @@ pub(crate) enum FlowEffect {
     Serve(String),
     /// Rewrites the path for the following items.
     Path(MiddlewareStep, PathRewrite),
+    /// Rewrites the query for the following conditions.
+    Query(QueryRewrite),
     /// Runs nested items, then continues.
     Enter(Vec<FlowItem>),
     /// Skips this many of the following items.
@@ -59,6 +61,7 @@ pub(crate) struct FlowBranch {
     pub(crate) name: String,
     pub(crate) span: SourceSpan,
     pub(crate) path_rewrite: PathRewrite,
+    query_rewrites: Vec<QueryRewrite>,
 }
 
 /// A completed branch and its service.
@@ -93,7 +96,7 @@ impl FlowBranch {
     pub(crate) fn new(condition: Condition, name: &str, span: &SourceSpan) -> Self {
         let (name, span) = (name.to_owned(), span.clone());
         let (steps, path_rewrite) = (Vec::new(), PathRewrite::Same);
-        Self { condition, steps, name, span, path_rewrite }
+        Self { condition, steps, name, span, path_rewrite, query_rewrites: Vec::new() }
     }
 }
 
@@ -110,10 +113,10 @@ impl FlowItem {
         }
     }
 
-    /// Returns `true` if the item or any nested item has a condition on the path.
-    fn tests_path(&self) -> bool {
-        self.condition.has_matcher(&["Path", "PathPrefix", "PathRegexp"])
-            || matches!(&self.effect, FlowEffect::Enter(inner) if inner.iter().any(Self::tests_path))
+    /// Returns `true` if the item or any nested item has one of these matchers.
+    fn has_matcher(&self, names: &[&str]) -> bool {
+        self.condition.has_matcher(names)
+            || matches!(&self.effect, FlowEffect::Enter(inner) if inner.iter().any(|it| it.has_matcher(names)))
     }
 
     /// Returns `true` if the item or any nested item changes the path or host.
@@ -215,7 +218,7 @@ impl RuleFlattener<'_> {
     ) {
         let mut rewrite = rewrite.clone();
         if let Some((has_slash, others)) = rewrite.split_by_leading_slash()
-            && rest.iter().any(FlowItem::tests_path)
+            && rest.iter().any(|it| it.has_matcher(&["Path", "PathPrefix", "PathRegexp"]))
         {
             let has_slash = has_slash.map_to_original_path(&branch.path_rewrite);
             if !has_slash.is_translatable() {
@@ -279,6 +282,13 @@ impl RuleFlattener<'_> {
                 if !is_for_all && changed.is_translatable() {
                     return false;
                 }
+            }
+            FlowEffect::Query(rewrite) => {
+                if !rest.iter().any(|it| it.has_matcher(&["Query", "QueryRegexp", "URIRegexp"])) {
+                    return false;
+                }
+                taken.query_rewrites.push(rewrite.clone());
+                self.collect_branches(model, rest, taken, completed);
             }
             FlowEffect::Answer(steps) => {
                 taken.span = item.span.clone();
@@ -348,6 +358,7 @@ fn split_by_certainty<'a>(
     let seen = item
         .condition
         .map_to_original_path(&branch.path_rewrite)
+        .after_query_rewrites(&branch.query_rewrites)
         .evaluate_after_steps(&branch.steps);
     if seen.is_translatable() {
         return vec![(seen, Cow::Borrowed(item))];
@@ -370,6 +381,7 @@ fn split_by_certainty<'a>(
                 false => vec![(seen.over_approximate(), with(FlowEffect::Steps(removed)))],
             }
         }
+        FlowEffect::Query(_) => vec![(seen.over_approximate(), Cow::Borrowed(item))],
         // Requests that are not exempted pass all following items, unless those rewrite the path or
         // host.
         FlowEffect::Skip(count) if !rest.iter().take(*count).any(FlowItem::rewrites_target) => {

@@ -7,6 +7,7 @@ use crate::caddy::captures::PathCaptures;
 use crate::caddy::directive_order::sort;
 use crate::caddy::matchers::{DirectiveMatcher, NamedMatchers};
 use crate::caddy::parse::Directive;
+use crate::caddy::rewrite::query_effect;
 use crate::caddy::route_grouping::Routes;
 use crate::caddy::subdirective_allowlist::{find_rejected_line, is_harmless};
 use crate::condition::Condition;
@@ -94,10 +95,7 @@ impl Reader<'_> {
             if line.name() == "try_files" {
                 context.try_files = translate_try_files(&line.consume_arguments());
                 let last = line.words.last().map_or("", |word| strip_query(&word.text));
-                if line.consume_arguments().iter().any(|it| {
-                    it.split_once('?')
-                        .is_some_and(|(_, query)| !["{query}", "query}"].contains(&query))
-                }) {
+                if line.consume_arguments().into_iter().any(|it| query_effect(it).is_some()) {
                     let reason = "the query string is not rewritten";
                     self.report.mark_missing(&line.span, reason, "");
                 }
@@ -145,6 +143,9 @@ impl Reader<'_> {
             });
             let condition = Condition::any([item.condition.clone()].into_iter().chain(found));
             return Some(FlowItem { condition, ..item });
+        }
+        if matches!(item.effect, FlowEffect::Query(_)) {
+            return Some(FlowItem { condition: item.condition.over_approximate(), ..item });
         }
         let unknown = unknown.as_deref().unwrap_or("its matcher");
         if has_denial(&item) {
@@ -312,7 +313,9 @@ impl Reader<'_> {
             }
             "root" | "try_files" | "bind" => {
                 line.lines().iter().for_each(|it| self.skip(it));
-                Vec::new()
+                let targets =
+                    line.peek_arguments().into_iter().filter(|_| line.name() == "try_files");
+                targets.filter_map(query_effect).flat_map(item).collect()
             }
             name => {
                 self.report.mark_omitted(span, name);

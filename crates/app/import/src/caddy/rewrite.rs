@@ -8,7 +8,7 @@ use crate::caddy::matchers::path_condition;
 use crate::caddy::parse::Directive;
 use crate::condition::{Condition, escape_regex};
 use crate::middleware_steps::MiddlewareStep;
-use crate::path_rewrite::PathRewrite;
+use crate::path_rewrite::{PathRewrite, QueryRewrite};
 use crate::rule_flattening::{FlowEffect, FlowItem};
 use crate::source_files::SourceSpan;
 use crate::string_template::{RequestVariable, StringTemplate, TemplatePart};
@@ -38,6 +38,22 @@ impl Reader<'_> {
         line: &Directive,
         captures: Option<&PathCaptures>,
     ) -> Option<FlowEffect> {
+        let path = self.translate_path_rewrite(line, captures);
+        let query = query_effect(line.peek(1)).filter(|_| line.name() == "rewrite");
+        match (path, query) {
+            (Some(path), Some(query)) => {
+                let item = |effect| FlowItem::new(Condition::Always, effect, &line.span);
+                Some(FlowEffect::Enter(vec![item(path), item(query)]))
+            }
+            (path, query) => path.or(query),
+        }
+    }
+
+    fn translate_path_rewrite(
+        &mut self,
+        line: &Directive,
+        captures: Option<&PathCaptures>,
+    ) -> Option<FlowEffect> {
         let span = &line.span;
         let (regex, replacement) = match (line.name(), &line.consume_arguments()[..]) {
             // Caddy compares such a pattern with the encoded path, and middlewares do not.
@@ -63,10 +79,8 @@ impl Reader<'_> {
             ("uri", ["path_regexp", from, to]) => ((*from).to_owned(), (*to).to_owned()),
             ("rewrite", [to]) => {
                 let to = &to.trim_end_matches("{?query}");
-                let (path, query) = to.split_once('?').map_or((*to, None), |(p, q)| (p, Some(q)));
-                if query
-                    .is_some_and(|query| !["{query}", "{http.request.uri.query}"].contains(&query))
-                {
+                let path = to.split('?').next().unwrap_or_default();
+                if query_effect(to).is_some() {
                     self.report.mark_missing(
                         span,
                         "the path is rewritten, but the query string is not",
@@ -102,6 +116,23 @@ impl Reader<'_> {
         self.report.mark_fail_closed(span, reason, "add a replacePathRegex middleware");
         FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)])
     }
+}
+
+/// Returns what a target of `rewrite` or `try_files` does to the query, if it changes it.
+pub(super) fn query_effect(target: &str) -> Option<FlowEffect> {
+    let (_, query) = target.trim_end_matches("{?query}").split_once('?')?;
+    let (kept, added): (Vec<&str>, Vec<&str>) =
+        query.split('&').partition(|it| ["{query}", "{http.request.uri.query}"].contains(it));
+    if added.is_empty() {
+        return None;
+    }
+    let names: Vec<String> =
+        added.iter().map(|it| it.split('=').next().unwrap_or_default().to_owned()).collect();
+    let are_literal = !names.iter().any(|name| name.contains(['{', '}', '%', '+']));
+    Some(FlowEffect::Query(match are_literal && !kept.is_empty() {
+        true => QueryRewrite::Extended(names),
+        false => QueryRewrite::Replaced,
+    }))
 }
 
 /// Returns the regex and replacement that produce a new path. The regex matches every path, so that

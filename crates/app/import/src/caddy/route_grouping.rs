@@ -88,7 +88,7 @@ fn changes_request(item: &FlowItem) -> bool {
     match &item.effect {
         FlowEffect::Steps(steps) => steps.iter().any(changes),
         FlowEffect::Enter(inner) => inner.iter().any(changes_request),
-        FlowEffect::Path(..) => true,
+        FlowEffect::Path(..) | FlowEffect::Query(_) => true,
         FlowEffect::Answer(_) | FlowEffect::Serve(_) | FlowEffect::Skip(_) => false,
     }
 }

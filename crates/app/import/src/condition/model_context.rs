@@ -2,6 +2,7 @@
 
 use super::{Condition, UnknownCondition};
 use crate::middleware_steps::{HeaderState, MiddlewareStep, header_state_after};
+use crate::path_rewrite::QueryRewrite;
 
 impl Condition {
     /// Evaluates the condition against the headers that `steps` have already changed.
@@ -32,6 +33,24 @@ impl Condition {
                 };
                 if text.is_some_and(|text| is_met(&text)) { Self::Always } else { Self::Never }
             }
+            other => other.clone(),
+        }
+    }
+
+    /// Makes the tests of a rewritten query unknown, because rules see only the client's query.
+    pub(crate) fn after_query_rewrites(&self, rewrites: &[QueryRewrite]) -> Self {
+        let after = |it: &Self| it.after_query_rewrites(rewrites);
+        match self {
+            _ if rewrites.is_empty() => self.clone(),
+            Self::All(inner) => Self::all(inner.iter().map(after)),
+            Self::Any(inner) => Self::any(inner.iter().map(after)),
+            Self::Not(inner) => inner.after_query_rewrites(rewrites).negate(),
+            Self::Is("Query" | "QueryRegexp", arguments)
+                if rewrites.iter().any(|it| it.changes(&arguments[0])) =>
+            {
+                Self::Unknown(UnknownCondition::Other)
+            }
+            Self::Is("URIRegexp", _) => Self::Unknown(UnknownCondition::Other),
             other => other.clone(),
         }
     }

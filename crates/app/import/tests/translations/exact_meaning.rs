@@ -216,3 +216,25 @@ fn caddy_uri_pattern_with_an_escape_fails_closed() {
     caddy("uri strip_prefix /a%20b\n reverse_proxy b:80").is_closed_by(2);
     caddy("uri replace /a%20b /c\n reverse_proxy b:80").is_closed_by(2);
 }
+
+#[test]
+fn caddy_guard_on_a_rewritten_query_fails_closed() {
+    let site = |rewrite: &str, test: &str| {
+        caddy(&format!("{rewrite}\n @a {test}\n respond @a 403\n reverse_proxy b:80"))
+    };
+    for rewrite in
+        ["rewrite * /x?q=1", "rewrite * ?q=1", "rewrite * /x?", "rewrite * /x?{query}&q=1"]
+    {
+        site(rewrite, "query q=1").is_closed_by(4).lacks("service: b");
+        site(rewrite, "not query q=2").is_closed_by(4).lacks("service: b");
+        site(rewrite, "method POST").denies_nothing().mentions("service: b");
+    }
+    caddy("try_files {path} /x?q=1\n @a query q=1\n respond @a 403\n root * /srv\n file_server")
+        .is_closed_by(4);
+    site("rewrite /old /x?q=1", "query q=1").is_closed_by(4).mentions("service: b");
+    for rewrite in ["rewrite * /x", "rewrite * /x?{query}", "rewrite * /x?{query}&p={path}"] {
+        site(rewrite, "query q=1").denies_nothing().has(&["Query(`q`, `1`)", "service: b"]);
+    }
+    caddy("@a query q=1\n route {\n respond @a 403\n rewrite * /x?q=1\n reverse_proxy b:80\n }")
+        .denies_nothing();
+}
