@@ -2,6 +2,7 @@
 
 use go_compat::go_regex::GoRegex;
 
+use crate::middleware_steps::{MiddlewareSpec, MiddlewareStep};
 use crate::regex_strip_prefix::split_alternatives;
 use crate::string_template::{
     CaptureGroup, MatchSubject, RequestVariable, StringTemplate, TemplatePart,
@@ -70,6 +71,28 @@ impl StringTemplate {
         };
         let (regex, to) = number_groups(regex, to);
         GoRegex::new(&regex).ok().map(|_| (regex, to))
+    }
+}
+
+impl MiddlewareStep {
+    /// Makes a redirect answer even if its target is the current URL, which after a rewrite is no
+    /// loop. The middlewares would pass such a request on. An empty fragment makes the target
+    /// differ, and `Location` omits it.
+    pub(crate) fn force_redirect(&self) -> Self {
+        let Self::Other(MiddlewareSpec { desired_name, config, span, .. }) = self else {
+            return self.clone();
+        };
+        let (regex, to, is_permanent) = match (&config.redirect_regex, &config.redirect_scheme) {
+            (Some(it), _) if it.replacement.contains("://") && !it.replacement.contains('#') => {
+                (it.regex.as_str(), format!("{}#", it.replacement), it.permanent)
+            }
+            (_, Some(it)) if it.port.is_empty() => {
+                let regex = r"^https?://(\[[^/]+\]|[^/:]+)(?::\d+)?(.*)$";
+                (regex, format!("{}://$1$2#", it.scheme), it.permanent)
+            }
+            _ => return self.clone(),
+        };
+        Self::redirect_regex(desired_name, regex, &to, is_permanent, span)
     }
 }
 

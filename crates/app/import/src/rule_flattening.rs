@@ -298,7 +298,10 @@ impl RuleFlattener<'_> {
                     MiddlewareStep::Header(it) => it.phase > HeaderTarget::Upstream,
                     MiddlewareStep::Other(middleware) => !middleware.is_upstream_only(),
                 });
-                taken.steps.extend(steps.iter().cloned());
+                match needs_path && taken.steps.iter().any(MiddlewareStep::changes_path) {
+                    true => taken.steps.extend(steps.iter().map(MiddlewareStep::force_redirect)),
+                    false => taken.steps.extend(steps.iter().cloned()),
+                }
                 completed.branches.push((taken, NOOP_SERVICE.to_owned()));
             }
             FlowEffect::Serve(service) => {

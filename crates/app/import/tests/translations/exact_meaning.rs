@@ -238,3 +238,13 @@ fn caddy_guard_on_a_rewritten_query_fails_closed() {
     caddy("@a query q=1\n route {\n respond @a 403\n rewrite * /x?q=1\n reverse_proxy b:80\n }")
         .denies_nothing();
 }
+
+#[test]
+fn redirect_to_the_rewritten_url_is_not_taken_for_a_loop() {
+    let site = |to: &str| caddy(&format!("handle_path /old/* {{\n redir {to}\n }}"));
+    site("http://a.org{uri}").mentions("http://a.org$1#");
+    site("{scheme}://{hostport}{uri}").mentions("$1://$2$3#");
+    site("https://{host}{uri}").mentions("https://$1$2#").lacks("redirectScheme");
+    site("/new{uri}").lacks("$1#");
+    caddy("redir http://b.org{uri}").lacks("$1#");
+}
