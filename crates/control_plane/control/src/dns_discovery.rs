@@ -19,7 +19,7 @@ use config::static_config::{DnsHoldTimes, DnsResolverConfig};
 use routing::Endpoint;
 use tokio::sync::{Notify, watch};
 
-use self::family_fallback::EndpointsByIp;
+use self::family_fallback::{EndpointsByIp, Family};
 pub(crate) use self::lookup::query_both_families;
 use self::lookup::{LookupError, query_nameservers, query_other_family, query_system_resolver};
 use crate::dns_refresh::refresh_periodically;
@@ -49,8 +49,8 @@ struct Host {
     last_seen_at: BTreeMap<(IpAddr, Option<u16>), (DiscoveredServer, Instant)>,
     /// Empty unless it is an SRV name.
     targets: srv::TargetAddresses,
-    /// Whether `addresses` are of the family that the resolver does not prefer.
-    uses_other_family: bool,
+    /// The family of `addresses`.
+    family: Family,
     /// When the current series of lookups without addresses began.
     failing_since: Option<Instant>,
 }
@@ -191,20 +191,20 @@ impl DnsWatcher {
             Some(resolver) => query_nameservers(resolver, name).await?,
             None => query_system_resolver(name).await?,
         };
-        let uses_other = self.lock().get(host).is_some_and(|it| it.uses_other_family);
+        let family = self.lock().get(host).map(|it| it.family).unwrap_or_default();
         let endpoints = self.endpoints.load_full();
-        let other = if uses_other {
+        let other = if family == Family::Other {
             query_other_family(resolver, name, &preferred).await?
         } else if endpoints.are_all_failing(&preferred) {
             query_other_family(resolver, name, &preferred).await.unwrap_or_default()
         } else {
             Vec::new()
         };
-        let uses_other = endpoints.needs_other_family(&preferred, &other, uses_other).await;
+        let family = endpoints.choose_family(&preferred, &other, family, Instant::now()).await;
         if let Some(state) = self.lock().get_mut(host) {
-            state.uses_other_family = uses_other;
+            state.family = family;
         }
-        let addresses = if uses_other { other } else { preferred };
+        let addresses = if family == Family::Other { other } else { preferred };
         Ok(addresses.into_iter().map(DiscoveredServer::from).collect())
     }
 

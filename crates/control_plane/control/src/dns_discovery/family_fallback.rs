@@ -13,6 +13,20 @@ use routing::Endpoint;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
+/// The family that a hostname expands to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Family {
+    #[default]
+    Preferred,
+    /// The preferred one. It has accepted a probe, so its servers fail for another reason. The
+    /// pause doubles, because MySQL blocks a client after 100 connections without a login.
+    Confirmed {
+        at: Instant,
+        pause: Duration,
+    },
+    Other,
+}
+
 /// The endpoints that have a fixed port, by each of their addresses.
 #[derive(Default)]
 pub(super) struct EndpointsByIp(HashMap<IpAddr, Vec<Arc<Endpoint>>>);
@@ -40,23 +54,34 @@ impl EndpointsByIp {
         addresses.iter().all(|ip| self.at(*ip).iter().any(is_failing))
     }
 
-    /// Probes the families. Returns `true` if `preferred` accepts no connection, and `other` does
+    /// Probes the families. Chooses `other` if `preferred` accepts no connection, and `other` does
     /// or is in use. All services share the result, so the ports of all of them count.
-    pub(super) async fn needs_other_family(
+    pub(super) async fn choose_family(
         &self,
         preferred: &[IpAddr],
         other: &[IpAddr],
-        uses_other: bool,
-    ) -> bool {
+        current: Family,
+        now: Instant,
+    ) -> Family {
         if other.is_empty() {
-            return false;
+            return Family::Preferred;
         }
+        let pause = match current {
+            Family::Confirmed { at, pause } if now.duration_since(at) < pause => return current,
+            Family::Confirmed { pause, .. } => pause * 2,
+            Family::Preferred | Family::Other => FIRST_PAUSE,
+        };
         let mut ports = BTreeSet::new();
         for ip in preferred.iter().chain(other) {
             ports.extend(self.at(*ip).iter().map(|endpoint| endpoint.port));
         }
-        !accepts_connection(preferred, &ports).await
-            && (uses_other || accepts_connection(other, &ports).await)
+        if accepts_connection(preferred, &ports).await {
+            Family::Confirmed { at: now, pause }
+        } else if current == Family::Other || accepts_connection(other, &ports).await {
+            Family::Other
+        } else {
+            Family::Preferred
+        }
     }
 
     fn at(&self, ip: IpAddr) -> &[Arc<Endpoint>] {
@@ -81,6 +106,7 @@ async fn accepts_connection(addresses: &[IpAddr], ports: &BTreeSet<u16>) -> bool
 }
 
 const PROBED_ADDRESSES_MAX: usize = 16;
+const FIRST_PAUSE: Duration = Duration::from_secs(4);
 /// Allows for one lost SYN.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -119,11 +145,33 @@ mod tests {
     async fn other_family_is_used_only_while_the_preferred_one_accepts_no_connection() {
         let port = ReservedPort::reserve().expect("a free port");
         let endpoints = EndpointsByIp::new(&[endpoint(IPV6, port.number())]);
-        assert!(!endpoints.needs_other_family(&[IPV6], &[IPV4], false).await, "both are down");
-        assert!(endpoints.needs_other_family(&[IPV6], &[IPV4], true).await, "it stays in use");
+        let uses_other = async |preferred: IpAddr, other: IpAddr, current: Family| {
+            let family =
+                endpoints.choose_family(&[preferred], &[other], current, Instant::now()).await;
+            family == Family::Other
+        };
+        assert!(!uses_other(IPV6, IPV4, Family::Preferred).await, "both are down");
+        assert!(uses_other(IPV6, IPV4, Family::Other).await, "it stays in use");
 
         let _listener = TcpListener::bind(port.address()).await.expect("a listener");
-        assert!(endpoints.needs_other_family(&[IPV6], &[IPV4], false).await);
-        assert!(!endpoints.needs_other_family(&[IPV4], &[IPV6], true).await, "it switches back");
+        assert!(uses_other(IPV6, IPV4, Family::Preferred).await);
+        assert!(!uses_other(IPV4, IPV6, Family::Other).await, "it switches back");
+    }
+
+    #[tokio::test]
+    async fn failing_server_that_accepts_connections_gets_few_probes() {
+        let port = ReservedPort::reserve().expect("a free port");
+        let _listener = TcpListener::bind(port.address()).await.expect("a listener");
+        let endpoints = EndpointsByIp::new(&[endpoint(IPV4, port.number())]);
+        let (started_at, mut family) = (Instant::now(), Family::Preferred);
+        let mut probe_seconds = Vec::new();
+        for second in 0..300 {
+            let now = started_at + Duration::from_secs(second);
+            family = endpoints.choose_family(&[IPV4], &[IPV6], family, now).await;
+            if matches!(family, Family::Confirmed { at, .. } if at == now) {
+                probe_seconds.push(second);
+            }
+        }
+        assert_eq!(probe_seconds, [0, 4, 12, 28, 60, 124, 252]);
     }
 }
