@@ -36,7 +36,10 @@ impl UpdateThrottle {
     /// Shortens the interval according to the evaluation cost. Replaced servers, such as pods, must
     /// apply quickly, and small configurations are cheap to evaluate.
     pub(crate) fn record_cost(&mut self, cost: Duration) {
-        self.evaluation_cost = Some(cost);
+        if self.evaluation_cost.replace(cost).is_none() {
+            // Updates that passed before the cost was known were charged the whole interval.
+            self.providers.values_mut().for_each(|gate| gate.theoretical_arrival = None);
+        }
     }
 
     fn effective_interval(&self) -> Duration {
@@ -136,6 +139,17 @@ mod tests {
         throttle.enqueue(update("kubernetes", "b"));
         check(&throttle.take_due(start), &[]);
         check(&throttle.take_due(start + Duration::from_millis(20)), &["b"]);
+    }
+
+    #[test]
+    fn cheap_update_right_after_the_start_passes_immediately() {
+        let start = Instant::now();
+        let mut throttle = UpdateThrottle::new(Duration::from_secs(2));
+        throttle.enqueue(update("file", "a"));
+        check(&throttle.take_due(start), &["a"]);
+        throttle.record_cost(Duration::from_millis(1));
+        throttle.enqueue(update("file", "b"));
+        check(&throttle.take_due(start + Duration::from_millis(1)), &["b"]);
     }
 
     #[test]
