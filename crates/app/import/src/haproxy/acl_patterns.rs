@@ -75,8 +75,22 @@ pub(super) fn query_condition(name: &str, value: &str) -> Condition {
 
 /// Matches a query parameter against a regex for its raw value.
 pub(super) fn query_regexp_condition(name: &str, pattern: &str) -> Condition {
-    let with_spaces = pattern.replace(r"\+", " ");
-    Condition::Is("QueryRegexp", vec![name.to_owned(), decode_escapes(&with_spaces, |_| false)])
+    let decoded = decode_escapes(&decode_pluses(pattern), |_| false);
+    Condition::Is("QueryRegexp", vec![name.to_owned(), decoded])
+}
+
+/// Makes a regex match a space wherever it matches a plus, which encodes a space in a query.
+fn decode_pluses(pattern: &str) -> String {
+    let decode = |found: &Captures<'_>| -> String {
+        let item = &found[0];
+        let Ok(regex) = Regex::new(item) else { return item.to_owned() };
+        match (item, regex.is_match("+"), regex.is_match(" ")) {
+            (r"\+", ..) => " ".to_owned(),
+            (_, true, false) => format!("(?:{item}| )"),
+            _ => item.to_owned(),
+        }
+    };
+    ESCAPES_AND_CLASSES.replace_all(pattern, decode).into_owned()
 }
 
 /// Converts a regex for raw text to one for the text that rules see, which `keeps` only some
@@ -199,6 +213,10 @@ pub(super) fn raw_host_condition(value: &str, test: &AclComparison) -> Option<Co
 
 static ESCAPES: LazyLock<Regex> =
     LazyLock::new(|| Regex::new("(%[0-9A-Fa-f]{2})+").expect("the regex is valid"));
+/// Matches the parts of a regex that can stand for a plus: a backslash escape or a character class.
+static ESCAPES_AND_CLASSES: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"\\.|\[\^?\]?(\[:\^?[a-z]+:\]|\\.|[^\]])*\]").expect("the regex is valid")
+});
 /// Matches a character that clients send as an escape, and rules see decoded.
 const DECODED_CHARACTER: &str = r"[^A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=%-]";
 /// The characters whose escapes rules see in a path.

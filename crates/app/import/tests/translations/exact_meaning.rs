@@ -101,6 +101,7 @@ fn haproxy_pattern_with_escapes_matches_the_decoded_request() {
         ("path_beg /a%2Fb", "PathPrefix(`/a%2Fb`)"),
         ("url_param(q) a+b%2Fc", "Query(`q`, `a b/c`)"),
         ("url_param(q) -m sub a+b%2B", r"QueryRegexp(`q`, `a b\+`)"),
+        ("url_param(q) -m reg a[+]b+[0-9]", "QueryRegexp(`q`, `a(?:[+]| )b+[0-9]`)"),
     ] {
         haproxy(&format!("http-request deny if {{ {acl} }}")).mentions(rule);
     }
