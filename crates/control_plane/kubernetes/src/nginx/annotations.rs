@@ -50,7 +50,10 @@ pub(super) struct AnnotationDiagnostic {
 impl Object {
     /// Returns the value of an ingress-nginx annotation, unless it is empty.
     pub(super) fn nginx_annotation(&self, name: &str) -> Option<&str> {
-        self.annotation(&format!("{PREFIX}{name}")).map(str::trim).filter(|text| !text.is_empty())
+        // Each path asks for many names, and few are set. A scan avoids building each key.
+        let (_, value) =
+            self.annotations.iter().find(|(key, _)| key.strip_prefix(PREFIX) == Some(name))?;
+        Some(value.trim()).filter(|text| !text.is_empty())
     }
 
     /// Returns a boolean annotation. An invalid value is treated as unset:
