@@ -23,6 +23,8 @@ pub(super) enum Family {
     Confirmed {
         at: Instant,
         pause: Duration,
+        /// A further failure ends the pause. A standby's service may fail for months.
+        failing_count: usize,
     },
     Other,
 }
@@ -46,12 +48,16 @@ impl EndpointsByIp {
 
     /// Returns `true` if each address has a server that is down or unreachable.
     pub(super) fn are_all_failing(&self, addresses: &[IpAddr]) -> bool {
+        addresses.iter().all(|ip| self.count_failing(*ip) > 0)
+    }
+
+    fn count_failing(&self, ip: IpAddr) -> usize {
         let now = CoarseInstant::from_instant(Instant::now());
-        let is_failing = |endpoint: &Arc<Endpoint>| {
+        let is_failing = |endpoint: &&Arc<Endpoint>| {
             let health = &endpoint.health;
             !health.is_up(now) || health.reachability.worst_state().is_unreachable()
         };
-        addresses.iter().all(|ip| self.at(*ip).iter().any(is_failing))
+        self.at(ip).iter().filter(is_failing).count()
     }
 
     /// Probes the families. Chooses `other` if `preferred` accepts no connection, and `other` does
@@ -66,8 +72,14 @@ impl EndpointsByIp {
         if other.is_empty() {
             return Family::Preferred;
         }
+        let failing_count = preferred.iter().map(|ip| self.count_failing(*ip)).sum();
         let pause = match current {
-            Family::Confirmed { at, pause } if now.duration_since(at) < pause => return current,
+            Family::Confirmed { failing_count: before, .. } if failing_count > before => {
+                FIRST_PAUSE
+            }
+            Family::Confirmed { at, pause, .. } if now.duration_since(at) < pause => {
+                return Family::Confirmed { at, pause, failing_count };
+            }
             Family::Confirmed { pause, .. } => pause * 2,
             Family::Preferred | Family::Other => FIRST_PAUSE,
         };
@@ -76,7 +88,7 @@ impl EndpointsByIp {
             ports.extend(self.at(*ip).iter().map(|endpoint| endpoint.port));
         }
         if accepts_connection(preferred, &ports).await {
-            Family::Confirmed { at: now, pause }
+            Family::Confirmed { at: now, pause, failing_count }
         } else if current == Family::Other || accepts_connection(other, &ports).await {
             Family::Other
         } else {
@@ -173,5 +185,20 @@ mod tests {
             }
         }
         assert_eq!(probe_seconds, [0, 4, 12, 28, 60, 124, 252]);
+    }
+
+    #[tokio::test]
+    async fn failure_of_another_service_ends_the_pause() {
+        let port = ReservedPort::reserve().expect("a free port");
+        let _listener = TcpListener::bind(port.address()).await.expect("a listener");
+        // The listener is on IPv4, so the preferred family accepts no connection.
+        let servers = [endpoint(IPV6, port.number()), endpoint(IPV6, port.number())];
+        let endpoints = EndpointsByIp::new(&servers);
+        let now = Instant::now();
+        let paused = Family::Confirmed { at: now, pause: FIRST_PAUSE, failing_count: 1 };
+        for (server, expected) in servers.iter().zip([paused, Family::Other]) {
+            server.back_off(CoarseInstant::from_instant(now), ReasonCode::ConnectRefused);
+            assert_eq!(endpoints.choose_family(&[IPV6], &[IPV4], paused, now).await, expected);
+        }
     }
 }
