@@ -7,13 +7,15 @@ pub(crate) enum QueryRewrite {
     Replaced,
     /// These parameters were added to the client's.
     Extended(Vec<String>),
+    /// These parameters took the place of the client's.
+    Set(Vec<String>),
 }
 
 impl QueryRewrite {
     pub(crate) fn changes(&self, parameter: &str) -> bool {
         match self {
             Self::Replaced => true,
-            Self::Extended(names) => names.iter().any(|name| name == parameter),
+            Self::Extended(names) | Self::Set(names) => names.iter().any(|name| name == parameter),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::caddy::captures::PathCaptures;
 use crate::caddy::directive_order::sort;
 use crate::caddy::matchers::{DirectiveMatcher, NamedMatchers};
 use crate::caddy::parse::Directive;
-use crate::caddy::rewrite::query_effect;
+use crate::caddy::rewrite::{query_effect, try_files_query_effects};
 use crate::caddy::route_grouping::Routes;
 use crate::caddy::subdirective_allowlist::{find_rejected_line, is_harmless};
 use crate::condition::Condition;
@@ -311,11 +311,13 @@ impl Reader<'_> {
                 let refusal = self.reject_other_methods(line);
                 vec![FlowItem { condition: condition.and(&refusal.condition), ..refusal }]
             }
-            "root" | "try_files" | "bind" => {
+            "root" | "bind" => {
                 line.lines().iter().for_each(|it| self.skip(it));
-                let targets =
-                    line.peek_arguments().into_iter().filter(|_| line.name() == "try_files");
-                targets.filter_map(query_effect).flat_map(item).collect()
+                Vec::new()
+            }
+            "try_files" => {
+                line.lines().iter().for_each(|it| self.skip(it));
+                try_files_query_effects(&line.peek_arguments()).into_iter().flat_map(item).collect()
             }
             name => {
                 self.report.mark_omitted(span, name);

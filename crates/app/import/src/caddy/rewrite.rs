@@ -129,10 +129,24 @@ pub(super) fn query_effect(target: &str) -> Option<FlowEffect> {
     let names: Vec<String> =
         added.iter().map(|it| it.split('=').next().unwrap_or_default().to_owned()).collect();
     let are_literal = !names.iter().any(|name| name.contains(['{', '}', '%', '+']));
-    Some(FlowEffect::Query(match are_literal && !kept.is_empty() {
-        true => QueryRewrite::Extended(names),
-        false => QueryRewrite::Replaced,
+    Some(FlowEffect::Query(match (are_literal, kept.is_empty()) {
+        (true, false) => QueryRewrite::Extended(names),
+        (true, true) => QueryRewrite::Set(names),
+        (false, _) => QueryRewrite::Replaced,
     }))
+}
+
+/// Returns what the targets of `try_files` may do to the query.
+pub(super) fn try_files_query_effects(targets: &[&str]) -> Vec<FlowEffect> {
+    // Then a client can request each fallback directly, and keep its own parameters.
+    let tries_own_path = targets.first() == Some(&"{path}");
+    let effects = targets.iter().filter_map(|target| match query_effect(target)? {
+        FlowEffect::Query(QueryRewrite::Set(names)) if tries_own_path => {
+            Some(FlowEffect::Query(QueryRewrite::Extended(names)))
+        }
+        effect => Some(effect),
+    });
+    effects.collect()
 }
 
 /// Returns the regex and replacement that produce a new path. The regex matches every path, so that

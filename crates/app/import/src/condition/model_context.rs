@@ -50,6 +50,12 @@ impl Condition {
             {
                 Self::Unknown(UnknownCondition::Other)
             }
+            // A parameter that the client did not send is still absent.
+            Self::Is("Query" | "QueryRegexp", _)
+                if rewrites.iter().any(|it| matches!(it, QueryRewrite::Set(_))) =>
+            {
+                self.and(&Self::Unknown(UnknownCondition::Other))
+            }
             Self::Is("URIRegexp", _) => Self::Unknown(UnknownCondition::Other),
             other => other.clone(),
         }

@@ -224,7 +224,7 @@ fn caddy_guard_on_a_rewritten_query_fails_closed() {
         caddy(&format!("{rewrite}\n @a {test}\n respond @a 403\n reverse_proxy b:80"))
     };
     for rewrite in
-        ["rewrite * /x?q=1", "rewrite * ?q=1", "rewrite * /x?", "rewrite * /x?{query}&q=1"]
+        ["rewrite * /x?q=1", "rewrite * ?q=1", "rewrite * /x?{path}", "rewrite * /x?{query}&q=1"]
     {
         site(rewrite, "query q=1").is_closed_by(4).lacks("service: b");
         site(rewrite, "not query q=2").is_closed_by(4).lacks("service: b");
@@ -232,6 +232,14 @@ fn caddy_guard_on_a_rewritten_query_fails_closed() {
     }
     caddy("try_files {path} /x?q=1\n @a query q=1\n respond @a 403\n root * /srv\n file_server")
         .is_closed_by(4);
+    // Only a client can send a parameter that the rewrite does not set.
+    for rewrite in ["rewrite * /x?", "rewrite * /x?p={path}"] {
+        site(rewrite, "query q=1").is_closed_by(4).has(&["Query(`q`, `1`)", "service: b"]);
+        site(rewrite, "not query q=1").is_closed_by(4).lacks("service: b");
+    }
+    caddy("try_files {path} /x?p=1\n @a query q=1\n respond @a 403\n root * /srv\n file_server")
+        .denies_nothing()
+        .mentions("Query(`q`, `1`)");
     site("rewrite /old /x?q=1", "query q=1").is_closed_by(4).mentions("service: b");
     for rewrite in ["rewrite * /x", "rewrite * /x?{query}", "rewrite * /x?{query}&p={path}"] {
         site(rewrite, "query q=1").denies_nothing().has(&["Query(`q`, `1`)", "service: b"]);
