@@ -272,7 +272,9 @@ fn closes_own_path(
 ) -> bool {
     let mut serving = pods(before).filter_map(|pod| cluster.site(pod.slot));
     let has_lost_priority = damaged.damage == Some(Damage::InvalidPriority);
-    let has_yielded = has_narrower_host(cluster, damaged, probe);
+    // While valid, it may also have stayed behind a guarded wildcard that yields.
+    let mut ahead = cluster.sites.iter().filter(|it| it.slot == damaged.slot || it.guard.is_some());
+    let has_yielded = ahead.any(|it| probe.is_for(it) && has_narrower_host(cluster, it, probe));
     probe.is_for(damaged)
         && (has_lost_priority || has_yielded && serving.all(|site| site.api != damaged.api))
 }
