@@ -402,3 +402,23 @@ fn client_certificates_that_arrive_after_a_route_make_it_guarded() {
     let default = DefaultTls { namespace: "shop-eu", requires_certificate: true };
     check(&Cluster { defaults: vec![default], ..sites });
 }
+
+#[test]
+fn guard_without_its_secret_still_holds_back_a_raised_path() {
+    let guard = guarded(SHOP[0], Api::Nginx, "/", Guard::Password);
+    check(&cluster(&[
+        public(GUEST, Api::Ingress, APP, "/admin"),
+        Site { damage: Some(Damage::MissingSecret), ..guard },
+        Site { is_exact: true, ..public(SHOP[1], Api::Ingress, APP, "/admin") },
+    ]));
+}
+
+#[test]
+fn rule_with_an_invalid_filter_does_not_pass_its_host_to_a_guarded_wildcard() {
+    let guard = guarded(GUEST, Api::Gateway, "/", Guard::Login);
+    check(&cluster(&[
+        public(SHOP_EU, Api::Nginx, APP, "/"),
+        Site { damage: Some(Damage::Rejected), ..guard },
+        Site { host: "", is_exact: true, ..guarded(SHOP[1], Api::Gateway, "/", Guard::AllowList) },
+    ]));
+}

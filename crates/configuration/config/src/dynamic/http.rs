@@ -86,6 +86,17 @@ pub struct Router {
 impl Router {
     /// The `host_rank` of exact hostnames, which yield to no other.
     pub const EXACT_HOST_RANK: u8 = u8::MAX;
+    /// The service of an invalid ingress-nginx path, which responds with 503.
+    pub const UNAVAILABLE_SERVICE: &str = "unavailable-service";
+    /// How the service name of an invalid Gateway rule ends. That service responds with 500.
+    pub const ERROR_SERVICE_SUFFIX: &str = "-err-wrr";
+
+    /// Returns `true` if a Kubernetes provider has replaced this route, and with it any access
+    /// control, by a server error.
+    pub fn is_closed_with_server_error(&self) -> bool {
+        let service = self.service.split_once('@').map_or(&*self.service, |(name, _)| name);
+        service == Self::UNAVAILABLE_SERVICE || service.ends_with(Self::ERROR_SERVICE_SUFFIX)
+    }
 }
 
 /// A router's timeouts. Both start when the router receives the request.

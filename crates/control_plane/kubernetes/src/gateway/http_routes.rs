@@ -228,7 +228,7 @@ impl HttpRouteBuilder<'_> {
         if attachment.is_closed || attachment.is_displaced {
             router.service = self.output.add_not_found_service(&resolved.location);
         } else if resolved.has_invalid_filter {
-            router.service = format!("{name}-err-wrr");
+            router.service = format!("{name}{}", Router::ERROR_SERVICE_SUFFIX);
             self.output.add_service(
                 router.service.clone(),
                 self.error_service(),

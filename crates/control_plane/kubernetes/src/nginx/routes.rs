@@ -26,9 +26,6 @@ use crate::names::normalize_name;
 use crate::object_store::{ClusterView, Kind as ObjectKind, Object};
 use crate::translator::TranslationOutput;
 
-/// The service that returns 503 when a path has no usable upstream or must fail closed.
-pub(super) const UNAVAILABLE_SERVICE: &str = "unavailable-service";
-
 pub(super) fn translate_host(
     translator: &NginxTranslator<'_>,
     view: &ClusterView<'_>,
@@ -390,8 +387,8 @@ impl HostRouterBuilder<'_> {
     fn add_unavailable_service(&mut self, place: &SourceLocation) -> String {
         let balancer = ServersLoadBalancer::default();
         let service = Service { load_balancer: Some(balancer), ..Service::default() };
-        self.output.add_service(UNAVAILABLE_SERVICE.to_owned(), service, place);
-        UNAVAILABLE_SERVICE.to_owned()
+        self.output.add_service(Router::UNAVAILABLE_SERVICE.to_owned(), service, place);
+        Router::UNAVAILABLE_SERVICE.to_owned()
     }
 
     /// Sets explicit priorities where rule lengths would give the wrong order.

@@ -1,6 +1,6 @@
 use std::collections::HashSet;
 
-use config::dynamic::{Configuration, HttpConfiguration, NginxAnnotationAction};
+use config::dynamic::{Configuration, HttpConfiguration, NginxAnnotationAction, Router};
 use provider_api::FAIL_CLOSED_SERVICE;
 
 use super::*;
@@ -124,7 +124,7 @@ fn missing_auth_secret_fails_closed() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("site", json!({"auth-type": "basic", "auth-secret": "users"}), "a.test", ROOT);
     let (http, told) = rig.read();
-    assert_eq!(http.routers["shop-site-rule-0-path-0"].service, routes::UNAVAILABLE_SERVICE);
+    assert_eq!(http.routers["shop-site-rule-0-path-0"].service, Router::UNAVAILABLE_SERVICE);
     assert_eq!(told, ["Secret shop/users not found"]);
     rig.set(Kind::Secret, "users", json!({"data": {"auth": "YTpiCg=="}}));
     let (http, _) = rig.read();
@@ -243,7 +243,7 @@ fn invalid_source_range_fails_closed() {
             rig.ingress("a", json!({name: list}), "a.test", ROOT);
             let (http, told) = rig.read();
             let router = &http.routers["shop-a-rule-0-path-0"];
-            assert_eq!(router.service, routes::UNAVAILABLE_SERVICE, "{name} {list}");
+            assert_eq!(router.service, Router::UNAVAILABLE_SERVICE, "{name} {list}");
             assert!(told[0].starts_with(name), "{told:?}");
         }
     }
@@ -314,7 +314,7 @@ fn missing_auth_tls_secret_fails_whole_host_closed() {
     rig.ingress("3", json!({}), "b.test", ROOT);
     let (http, _) = rig.read();
     let service = |ingress: &str| &*http.routers[&format!("shop-{ingress}-rule-0-path-0")].service;
-    assert_eq!([service("1"), service("2")], [routes::UNAVAILABLE_SERVICE; 2]);
+    assert_eq!([service("1"), service("2")], [Router::UNAVAILABLE_SERVICE; 2]);
     assert_eq!(service("3"), "shop-3-web-80");
 }
 
