@@ -422,3 +422,15 @@ fn rule_with_an_invalid_filter_does_not_pass_its_host_to_a_guarded_wildcard() {
         Site { host: "", is_exact: true, ..guarded(SHOP[1], Api::Gateway, "/", Guard::AllowList) },
     ]));
 }
+
+#[test]
+fn wildcard_whose_guarded_backend_fails_passes_no_host_to_a_public_route() {
+    for damage in [Damage::WrongPort, Damage::MissingGuard] {
+        let guard = guarded(GUEST, Api::Gateway, "/admin", Guard::Password);
+        check(&cluster(&[
+            Site { host: WILDCARD, guard_place: Place::Service, damage: Some(damage), ..guard },
+            guarded(SHOP[0], Api::Gateway, "/", Guard::Login),
+            public(Slot(4), Api::IngressRoute, APP, "/admin"),
+        ]));
+    }
+}

@@ -78,6 +78,15 @@ struct ResolvedRule<'a, M> {
     backends: Vec<ResolvedBackend<'a>>,
 }
 
+impl<M> ResolvedRule<'_, M> {
+    /// Returns `true` if all backends are unresolved, and one of them may have had access control.
+    fn has_lost_guard(&self) -> bool {
+        let mut filters = self.backends.iter().flat_map(|it| &it.reference.filters);
+        self.backends.iter().all(|it| it.backend.is_none())
+            && filters.any(|filter| matches!(&*filter.kind, "ExtensionRef" | "ExternalAuth"))
+    }
+}
+
 /// A backend of a rule.
 struct ResolvedBackend<'a> {
     reference: &'a HttpBackendRef,
