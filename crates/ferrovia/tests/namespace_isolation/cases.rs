@@ -434,3 +434,14 @@ fn wildcard_whose_guarded_backend_fails_passes_no_host_to_a_public_route() {
         ]));
     }
 }
+
+#[test]
+fn route_whose_guarded_failover_is_invalid_still_holds_back_a_raised_path() {
+    let guard = guarded(SHOP[0], Api::IngressRoute, "/admin", Guard::Password);
+    let guard = Site { guard_place: Place::Service, backend: Backend::Failover, ..guard };
+    check(&cluster(&[
+        public(GUEST, Api::Nginx, APP, "/admin"),
+        Site { is_exact: true, ..public(SHOP_EU, Api::Nginx, APP, "/admin") },
+        Site { damage: Some(Damage::MissingService), ..guard },
+    ]));
+}

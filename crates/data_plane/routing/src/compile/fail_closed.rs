@@ -70,8 +70,11 @@ impl<'a> ProtectedRouters<'a> {
     /// Like [`Self::leads_to_guard`], but quick enough for every router. Only a parent or a
     /// Kubernetes wildcard pays for the search among all routers that finds the parents of guarded ones.
     pub(super) fn is_guarded(&self, name: &str, router: &Router, route: &Route) -> bool {
+        // A closed route may have lost its access control together with the broken part.
+        if &*route.service_name == NAME || router.is_closed_with_server_error() {
+            return true;
+        }
         match router.host_rank {
-            _ if router.is_closed_with_server_error() => true,
             0 | Router::EXACT_HOST_RANK if !router.service.is_empty() => {
                 let has_checks = || self.model.router_protection(name, router).restricts_access();
                 router.is_unreadable || (may_have_checks(router, route) && has_checks())
