@@ -12,7 +12,7 @@ use crate::objects::{self, NGINX_PREFIX, TRAEFIK_API, TRAEFIK_PREFIX};
 use crate::real_proxy::{self, RealProxy};
 use crate::requests::{Pod, Probe, Reply, Transport};
 use crate::surroundings::Surroundings;
-use crate::{guarantees, report};
+use crate::{generate, guarantees, report, selected_seeds};
 
 const APP: &str = "app.example.test";
 const WILDCARD: &str = "*.example.test";
@@ -444,4 +444,32 @@ fn route_whose_guarded_failover_is_invalid_still_holds_back_a_raised_path() {
         Site { is_exact: true, ..public(SHOP_EU, Api::Nginx, APP, "/admin") },
         Site { damage: Some(Damage::MissingService), ..guard },
     ]));
+}
+
+/// Returns overlaps in which a site keeps its requests only if it counts as guarded.
+fn overlaps_around(site: Site) -> [Cluster; 4] {
+    let other_api = if site.api == Api::Nginx { Api::Ingress } else { Api::Nginx };
+    let raised = Site { is_exact: true, ..public(SHOP_EU, other_api, APP, "/admin") };
+    let host = guarded(GUEST, site.api, "/", Guard::Login);
+    let wildcard = Site { host: WILDCARD, path: "/admin/users", ..host };
+    let rival = public(SHOP_EU, other_api, APP, "/admin");
+    [
+        cluster(&[public(GUEST, other_api, APP, "/admin"), raised, site]),
+        cluster(&[public(GUEST, other_api, APP, "/admin"), raised, Site { path: "/", ..site }]),
+        cluster(&[Site { host: WILDCARD, ..site }, host, rival]),
+        cluster(&[wildcard, site, rival]),
+    ]
+}
+
+/// Generated clusters meet these overlaps only once in thousands of seeds.
+#[test]
+fn generated_damage_leaves_a_guard_its_place_in_an_overlap() {
+    for seed in selected_seeds().step_by(4) {
+        let is_broken_guard = |site: &Site| {
+            site.guard.is_some() && site.damage.is_some_and(|it| it != Damage::InvalidPriority)
+        };
+        let Some(drawn) = generate(seed).sites.into_iter().find(is_broken_guard) else { continue };
+        let place = Site { slot: SHOP[0], host: APP, path: "/admin", is_exact: false, ..drawn };
+        overlaps_around(Site { priority: None, reference: None, ..place }).iter().for_each(check);
+    }
 }
