@@ -7,9 +7,11 @@
 
 use std::io;
 use std::mem::ManuallyDrop;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use socket2::{Domain, Socket, Type};
 
 /// A free loopback TCP port that no other test uses.
 #[derive(Debug)]
@@ -30,7 +32,7 @@ impl ReservedPort {
             // Even ports only: `ferrovia quickstart` also uses the next TCP port.
             let port = PORT_FIRST + 2 * u16::try_from(offset).expect("the range fits a port");
             if let Ok(lock) = UdpSocket::bind(("127.0.0.1", port + 1))
-                && TcpListener::bind(("127.0.0.1", port)).is_ok()
+                && check_free(SocketAddr::from(([127, 0, 0, 1], port))).is_ok()
             {
                 return Ok(Self { port, _lock: lock });
             }
@@ -54,6 +56,14 @@ impl ReservedPort {
     }
 }
 
+/// Binds the port, but does not listen. A child process that another thread is starting holds a copy
+/// of the socket for a moment, and a test would take that listener for its server.
+fn check_free(address: SocketAddr) -> io::Result<()> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())
+}
+
 /// Linux ephemeral ports start at 32768. A fixed width of five digits keeps `Content-Length`
 /// stable.
 const PORT_FIRST: u16 = 20_000;
@@ -62,6 +72,9 @@ const PORT_COUNT: u32 = 6_000;
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::net::{TcpListener, TcpStream};
+    use std::process::Command;
+    use std::thread;
 
     use super::*;
 
@@ -71,5 +84,24 @@ mod tests {
         let numbers: BTreeSet<_> = ports.iter().map(ReservedPort::number).collect();
         assert_eq!(numbers.len(), ports.len());
         TcpListener::bind(("127.0.0.1", ports[0].number())).expect("the claimed port is free");
+    }
+
+    #[test]
+    fn port_with_a_listener_is_not_free() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        assert!(check_free(listener.local_addr().expect("an address")).is_err());
+    }
+
+    #[test]
+    fn nothing_listens_on_a_reserved_port_while_other_threads_start_programs() {
+        let starter = thread::spawn(|| {
+            (0..200).all(|_| Command::new("true").status().is_ok_and(|it| it.success()))
+        });
+        let port = ReservedPort::reserve().expect("a free port");
+        while !starter.is_finished() {
+            check_free(port.address()).expect("a free port");
+            assert!(TcpStream::connect(port.address()).is_err(), "{port:?} has a listener");
+        }
+        assert!(starter.join().expect("no panic"));
     }
 }
