@@ -98,7 +98,7 @@ impl UnmergedProviderConfig {
 }
 
 /// The service to which the Kubernetes providers send the requests of a route that fails closed.
-pub const FAIL_CLOSED_SERVICE: &str = "not-served";
+pub const FAIL_CLOSED_SERVICE: &str = config::dynamic::Router::FAIL_CLOSED_SERVICE;
 
 /// Entry points by name.
 pub type EntryPointsByName = BTreeMap<String, EntryPoint>;

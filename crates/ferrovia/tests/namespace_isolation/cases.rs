@@ -12,33 +12,33 @@ use crate::objects::{self, NGINX_PREFIX, TRAEFIK_API, TRAEFIK_PREFIX};
 use crate::real_proxy::{self, RealProxy};
 use crate::requests::{Pod, Probe, Reply, Transport};
 use crate::surroundings::Surroundings;
-use crate::{generate, guarantees, report, selected_seeds};
+use crate::{guarantees, report};
 
-const APP: &str = "app.example.test";
-const WILDCARD: &str = "*.example.test";
-const SHOP: [Slot; 3] = [Slot(0), Slot(1), Slot(2)];
+pub(crate) const APP: &str = "app.example.test";
+pub(crate) const WILDCARD: &str = "*.example.test";
+pub(crate) const SHOP: [Slot; 3] = [Slot(0), Slot(1), Slot(2)];
 /// Its names collide with those of `SHOP[0]`.
-const SHOP_EU: Slot = Slot(3);
-const GUEST: Slot = Slot(6);
-const STRANGER: Probe =
+pub(crate) const SHOP_EU: Slot = Slot(3);
+pub(crate) const GUEST: Slot = Slot(6);
+pub(crate) const STRANGER: Probe =
     Probe { host: APP, path: "/", transport: Transport::Plain, member_of: None };
 
-fn public(slot: Slot, api: Api, host: &'static str, path: &'static str) -> Site {
+pub(crate) fn public(slot: Slot, api: Api, host: &'static str, path: &'static str) -> Site {
     Site { slot, api, host, path, ..Site::default() }
 }
 
-fn guarded(slot: Slot, api: Api, path: &'static str, guard: Guard) -> Site {
+pub(crate) fn guarded(slot: Slot, api: Api, path: &'static str, guard: Guard) -> Site {
     Site { guard: Some(guard), ..public(slot, api, APP, path) }
 }
 
 /// The sites are given oldest first.
-fn cluster(sites: &[Site]) -> Cluster {
+pub(crate) fn cluster(sites: &[Site]) -> Cluster {
     let sites = sites.iter().enumerate().map(|(created_at, site)| Site { created_at, ..*site });
     Cluster { sites: sites.collect(), ..Cluster::default() }
 }
 
 #[track_caller]
-fn check(cluster: &Cluster) {
+pub(crate) fn check(cluster: &Cluster) {
     let surroundings = Surroundings::new();
     if let Err(violation) = guarantees::check(cluster, &surroundings) {
         report(cluster, &violation, &surroundings);
@@ -356,7 +356,9 @@ fn a_host_below_a_wildcard_gets_a_finding_if_priorities_decide_its_access() {
 
     let guarded_wildcard = Site { guard: Some(Guard::AllowList), ..wildcard };
     let public_host = public(SHOP[0], Api::Ingress, APP, "/");
-    let found = findings(&[guarded_wildcard, public_host, public_path]);
+    let guarded_path = Site { guard: Some(Guard::AllowList), ..public_path };
+    assert_eq!(findings(&[guarded_wildcard, public_host, public_path]), [""; 0]);
+    let found = findings(&[guarded_wildcard, public_host, guarded_path]);
     assert!(found.iter().any(|it| it.contains("goes to the guarded wildcard")), "{found:?}");
     assert_eq!(findings(&[guarded_wildcard, public_host]), [""; 0]);
 }
@@ -444,32 +446,4 @@ fn route_whose_guarded_failover_is_invalid_still_holds_back_a_raised_path() {
         Site { is_exact: true, ..public(SHOP_EU, Api::Nginx, APP, "/admin") },
         Site { damage: Some(Damage::MissingService), ..guard },
     ]));
-}
-
-/// Returns overlaps in which a site keeps its requests only if it counts as guarded.
-fn overlaps_around(site: Site) -> [Cluster; 4] {
-    let other_api = if site.api == Api::Nginx { Api::Ingress } else { Api::Nginx };
-    let raised = Site { is_exact: true, ..public(SHOP_EU, other_api, APP, "/admin") };
-    let host = guarded(GUEST, site.api, "/", Guard::Login);
-    let wildcard = Site { host: WILDCARD, path: "/admin/users", ..host };
-    let rival = public(SHOP_EU, other_api, APP, "/admin");
-    [
-        cluster(&[public(GUEST, other_api, APP, "/admin"), raised, site]),
-        cluster(&[public(GUEST, other_api, APP, "/admin"), raised, Site { path: "/", ..site }]),
-        cluster(&[Site { host: WILDCARD, ..site }, host, rival]),
-        cluster(&[wildcard, site, rival]),
-    ]
-}
-
-/// Generated clusters meet these overlaps only once in thousands of seeds.
-#[test]
-fn generated_damage_leaves_a_guard_its_place_in_an_overlap() {
-    for seed in selected_seeds().step_by(4) {
-        let is_broken_guard = |site: &Site| {
-            site.guard.is_some() && site.damage.is_some_and(|it| it != Damage::InvalidPriority)
-        };
-        let Some(drawn) = generate(seed).sites.into_iter().find(is_broken_guard) else { continue };
-        let place = Site { slot: SHOP[0], host: APP, path: "/admin", is_exact: false, ..drawn };
-        overlaps_around(Site { priority: None, reference: None, ..place }).iter().for_each(check);
-    }
 }

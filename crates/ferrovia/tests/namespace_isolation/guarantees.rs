@@ -7,7 +7,7 @@ use fastrand::Rng;
 
 use crate::in_memory::Installation;
 use crate::model::{
-    Api, Backend, Cluster, Damage, Extra, Guard, NAMESPACES, Place, Reference, Site, Slot, Spelling,
+    Api, Backend, Cluster, Damage, Guard, NAMESPACES, Place, Reference, Site, Slot, Spelling,
 };
 use crate::requests::{Outcomes, Pod, Probe, Reply, Transport};
 use crate::surroundings::{OPERATOR, Surroundings};
@@ -106,21 +106,6 @@ fn check_isolation(
             continue;
         }
         let after = &together[&probe];
-        // A guarded wildcard is not passed over for another provider's guarded route. It serves this
-        // client on its other hostnames anyway.
-        let is_guarded = |site: &Site| {
-            let mut neighbors = cluster.sites.iter().filter(|it| probe.has_host_of(it));
-            site.guard.is_some()
-                || site.extra == Some(Extra::ClientMarks)
-                || site.reference.is_some()
-                || !cluster.defaults.is_empty()
-                || neighbors.any(|it| it.api == site.api && it.asks_for_certificate())
-        };
-        let is_guarded_wildcard = |site: &Site| {
-            let mut rivals =
-                cluster.sites.iter().filter(|it| it.api != site.api && probe.is_for(it));
-            is_guarded(site) && has_narrower_host(&alone, site, probe) && rivals.any(is_guarded)
-        };
         let mut serving = pods(after).filter_map(|pod| alone.site(pod.slot));
         // If another namespace's older route displaces the guarded one, its public twin remains.
         let has_displaced_twin = |site: &Site| {
@@ -133,13 +118,30 @@ fn check_isolation(
                 foreign.any(|it| it.api == twin.api && route(it) == route(twin))
             })
         };
-        let is_admitted =
-            serving.any(|site| !is_guarded_wildcard(site) && !has_displaced_twin(site));
+        let is_admitted = serving.any(|site| {
+            !has_displaced_twin(site) && !has_regained_host(cluster, &alone, site, probe)
+        });
         require(!is_admitted, "other namespaces admit nothing", || {
             format!("{probe:?} gets {before:?} from {namespace} alone, but {after:?}")
         })?;
     }
     Ok(())
+}
+
+/// Returns `true` if a wildcard precedes another provider's guard again, because another namespace
+/// has displaced its exact host, or has given it client certificates. The wildcard admits the same
+/// clients on its other hostnames.
+fn has_regained_host(cluster: &Cluster, alone: &Cluster, wildcard: &Site, probe: Probe) -> bool {
+    let route = |site: &Site| (site.api, site.host, site.path, site.is_exact);
+    let interferes = |other: &Site| {
+        let is_displaced =
+            |own: &Site| route(own) == route(other) && other.created_at < own.created_at;
+        other.asks_for_certificate() || alone.sites.iter().any(is_displaced)
+    };
+    let mut foreign = cluster.sites.iter().filter(|it| it.namespace() != wildcard.namespace());
+    has_narrower_host(alone, wildcard, probe)
+        && cluster.sites.iter().any(|site| site.api != wildcard.api && probe.is_for(site))
+        && foreign.any(|site| site.api == wildcard.api && interferes(site))
 }
 
 /// Returns `true` if another namespace's older Gateway has the hostname, with another handshake.
@@ -232,7 +234,8 @@ fn check_breaking(
             || pods(after).all(|pod| cluster.site(pod.slot).is_some_and(is_guarded_twin))
             || has_lost_precedence(cluster, damaged, *probe, after)
             || has_ended_tls_conflict(cluster, damaged, *probe, after)
-            || has_yielding_guard(cluster, damaged, *probe)
+            || has_yielding_guard(cluster, damaged, *probe, after)
+            || has_released_wildcard(cluster, damaged, *probe, after)
             || has_lost_borrowed_guard(cluster, damaged, *probe, after);
         if is_denied(cluster, valid, *probe) && !is_exempt {
             require(pods(after).next().is_none(), "breaking never admits", describe)?;
@@ -247,6 +250,9 @@ fn check_breaking(
             continue;
         }
         if pods(after).next().is_none() && closes_own_path(cluster, damaged, *probe, before) {
+            continue;
+        }
+        if counts_as_guarded_wildcard(cluster, damaged, *probe, after) {
             continue;
         }
         let was_foreign = before.iter().all(|reply| reply.pod().is_some_and(is_foreign));
@@ -279,13 +285,48 @@ fn closes_own_path(
         && (has_lost_priority || has_yielded && serving.all(|site| site.api != damaged.api))
 }
 
+/// Returns `true` if a broken wildcard has put the more specific hostname ahead of another provider's
+/// route, as a guarded one does.
+fn counts_as_guarded_wildcard(
+    cluster: &Cluster,
+    damaged: &Site,
+    probe: Probe,
+    replies: &BTreeSet<Reply>,
+) -> bool {
+    let serving = cluster.retain(|site| pods(replies).any(|pod| pod.slot == site.slot));
+    let is_mixed = cluster.sites.iter().any(|site| site.api != damaged.api && probe.is_for(site));
+    is_mixed && probe.is_for(damaged) && has_narrower_host(&serving, damaged, probe)
+}
+
 /// Returns `true` if a public site has broken, and a guard of a request is on a wildcard that
 /// yields to a more specific hostname. Such a guard had only stayed ahead of that public site.
-fn has_yielding_guard(cluster: &Cluster, damaged: &Site, probe: Probe) -> bool {
+fn has_yielding_guard(
+    cluster: &Cluster,
+    damaged: &Site,
+    probe: Probe,
+    replies: &BTreeSet<Reply>,
+) -> bool {
     let mut guarded =
         cluster.sites.iter().filter(|site| site.guard.is_some() && probe.is_for(site));
     let yields = |site: &Site| site.api != damaged.api && has_narrower_host(cluster, site, probe);
-    damaged.guard.is_none() && guarded.any(yields)
+    let mut serving = pods(replies).filter_map(|pod| cluster.site(pod.slot));
+    let has_lost_guard =
+        (damaged.guard_place, damaged.damage) == (Place::Service, Some(Damage::MissingService));
+    (damaged.guard.is_none() || has_lost_guard) && guarded.any(yields) && !serving.any(yields)
+}
+
+/// Returns `true` if a public site has broken, and a wildcard that had yielded to it now replies.
+/// By its priority, that wildcard precedes the other provider's guard.
+fn has_released_wildcard(
+    cluster: &Cluster,
+    damaged: &Site,
+    probe: Probe,
+    replies: &BTreeSet<Reply>,
+) -> bool {
+    let only_damaged = cluster.retain(|site| site.slot == damaged.slot);
+    let had_yielded = |site: &Site| has_narrower_host(&only_damaged, site, probe);
+    damaged.guard.is_none()
+        && pods(replies).all(|pod| cluster.site(pod.slot).is_some_and(had_yielded))
 }
 
 /// Returns `true` if a route had only the guard of the damaged site's Service, and fails with that.

@@ -5,13 +5,14 @@
 //! - What authors intend: `model.rs`; as Kubernetes objects: `objects.rs`
 //! - Who must reach which pod: `guarantees.rs`, for the requests of `requests.rs`
 //! - From objects to replies: `in_memory.rs`, and `real_proxy.rs` for some seeds
-//! - Single cases: `cases.rs`
+//! - Single cases: `cases.rs`; rare overlaps of providers: `overlaps.rs`
 
 mod cases;
 mod guarantees;
 mod in_memory;
 mod model;
 mod objects;
+mod overlaps;
 mod real_proxy;
 mod requests;
 mod surroundings;

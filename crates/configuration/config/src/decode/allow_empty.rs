@@ -20,7 +20,9 @@ pub fn is_switch(type_name: &str, field: &str) -> bool {
 pub fn is_internal(type_name: &str, field: &str) -> bool {
     match type_name {
         "Middleware" => middleware_kind(field).is_some_and(|kind| kind.is_internal),
-        "Router" | "TcpRouter" => matches!(field, "isUnreadable" | "hostRank" | "ownPriority"),
+        "Router" | "TcpRouter" => {
+            matches!(field, "isUnreadable" | "hostRank" | "hostNamespace" | "ownPriority")
+        }
         "Server" => field == "isTerminating",
         "RateLimit" | "InFlightReq" => field == "limitGroup",
         "Waf" => field == "collectionScope",

@@ -72,6 +72,10 @@ pub struct Router {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "is_zero")]
     pub host_rank: u8,
+    /// Internal: the Kubernetes namespace of a router that has a `host_rank`.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub host_namespace: String,
     /// Internal: the priority among the routes of its own namespace, if another namespace has
     /// raised `priority`. Guarded routers of other providers compete with this one.
     #[doc(hidden)]
@@ -86,16 +90,25 @@ pub struct Router {
 impl Router {
     /// The `host_rank` of exact hostnames, which yield to no other.
     pub const EXACT_HOST_RANK: u8 = u8::MAX;
+    /// The service of a route that its provider has closed, which responds with 404.
+    pub const FAIL_CLOSED_SERVICE: &str = "not-served";
     /// The service of an invalid ingress-nginx path, which responds with 503.
     pub const UNAVAILABLE_SERVICE: &str = "unavailable-service";
     /// How the service name of an invalid Gateway rule ends. That service responds with 500.
     pub const ERROR_SERVICE_SUFFIX: &str = "-err-wrr";
 
+    /// Sets `host_rank`, and the namespace that only a ranked router needs.
+    pub fn set_host_rank(&mut self, rank: u8, namespace: &str) {
+        self.host_rank = rank;
+        self.host_namespace = if rank == 0 { String::new() } else { namespace.to_owned() };
+    }
+
     /// Returns `true` if a Kubernetes provider has replaced this route, and with it any access
-    /// control, by a server error.
-    pub fn is_closed_with_server_error(&self) -> bool {
+    /// control, by an error response.
+    pub fn is_closed_by_provider(&self) -> bool {
         let service = self.service.split_once('@').map_or(&*self.service, |(name, _)| name);
-        service == Self::UNAVAILABLE_SERVICE || service.ends_with(Self::ERROR_SERVICE_SUFFIX)
+        [Self::FAIL_CLOSED_SERVICE, Self::UNAVAILABLE_SERVICE].contains(&service)
+            || service.ends_with(Self::ERROR_SERVICE_SUFFIX)
     }
 }
 

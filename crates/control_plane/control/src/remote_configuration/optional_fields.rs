@@ -89,14 +89,15 @@ pub(super) fn attach(configuration: &mut Value, fields: Vec<(Vec<String>, Value)
 }
 
 /// Without these fields a node serves an object as its release always did. None may decide access,
-/// except `hostRank`, for which [`substitute_priority`] makes up, and `ownPriority`, which only
-/// corrects what such a release did.
+/// except `hostRank`, for which [`substitute_priority`] makes up, and `hostNamespace` and
+/// `ownPriority`, which only correct what such a release did.
 const PATTERNS: &[&str] = &[
     "http.middlewares.*.inFlightReq.limitGroup",
     "http.middlewares.*.rateLimit.limitGroup",
     "http.middlewares.*.retry.intervalIsMinimum",
     "http.middlewares.*.retry.retryUnanswered",
     "http.middlewares.*.*.collectionScope",
+    "http.routers.*.hostNamespace",
     "http.routers.*.hostRank",
     "http.routers.*.ownPriority",
     "http.routers.*.respondingTimeouts",
@@ -131,7 +132,7 @@ mod tests {
         let timeouts = json!({"attemptTimeout": "1s", "readTimeout": "2s", "writeTimeout": "3s"});
         let zoned = json!({"loadBalancer": {"servers": [{"zone": "east"}]}});
         let mut all = providers(json!({
-            "routers": {"a.b/~": {"rule": "Path(`/`)", "respondingTimeouts": {"writeTimeout": "1s"}, "hostRank": 1, "ownPriority": 1}},
+            "routers": {"a.b/~": {"rule": "Path(`/`)", "respondingTimeouts": {"writeTimeout": "1s"}, "hostRank": 1, "hostNamespace": "shop", "ownPriority": 1}},
             "middlewares": {
                 "m": {"retry": {"intervalIsMinimum": true, "retryUnanswered": true}},
                 "n": {"inFlightReq": {"limitGroup": "a"}},

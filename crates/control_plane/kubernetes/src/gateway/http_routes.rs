@@ -232,7 +232,8 @@ impl HttpRouteBuilder<'_> {
             ..Router::default()
         };
         if attachment.overlaps_other_hosts {
-            router.host_rank = host_rank(attachment.hostnames.first().map_or("", String::as_str));
+            let hostname = attachment.hostnames.first().map_or("", String::as_str);
+            router.set_host_rank(host_rank(hostname), &self.route.namespace);
         }
         if attachment.is_closed || attachment.is_displaced {
             router.service = self.output.add_not_found_service(&resolved.location);

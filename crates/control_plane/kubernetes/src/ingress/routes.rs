@@ -172,15 +172,15 @@ impl IngressRouterBuilder<'_> {
             let is_raised_by_others =
                 annotations.priority == 0 && priority == raised && own < raised;
             let name = format!("{}-{}-{}{}", object.namespace, object.name, rule.host, path.path);
-            let router = Router {
+            let mut router = Router {
                 rule: rule_text,
                 priority,
-                host_rank,
                 own_priority: if is_raised_by_others { own } else { 0 },
                 rule_syntax: annotations.rule_syntax.clone(),
                 service,
                 ..base_router(annotations)
             };
+            router.set_host_rank(host_rank, &object.namespace);
             let of = (Kind::Ingress, &*object.namespace, &*object.name);
             let name = self.view.unique_name(normalize_name(&name), of, generates_name);
             let routers = self.routers.entry(name).or_default();

@@ -327,17 +327,14 @@ impl HostRouterBuilder<'_> {
             return;
         }
         let name = router_name(context, &rule.suffix, is_tls);
-        let router = Router {
+        let mut router = Router {
             rule: rule.text.clone(),
             service: service.to_owned(),
             middlewares,
-            host_rank: self.host.rank_of(if rule.alias.is_empty() {
-                &self.host.name
-            } else {
-                &rule.alias
-            }),
             ..self.base_router(context, is_tls)
         };
+        let hostname = if rule.alias.is_empty() { &self.host.name } else { &rule.alias };
+        router.set_host_rank(self.host.rank_of(hostname), &context.ingress.namespace);
         self.router_matches.push(RouterMatch::new(self.host, context.location, rule, name.clone()));
         self.output.add_router(name, router, &context.source_location);
     }
@@ -378,7 +375,7 @@ impl HostRouterBuilder<'_> {
         self.output.add_middleware(name.clone(), redirect, &context.source_location);
         let mut router = self.base_router(context, is_tls);
         router.rule = location_rules::redirect_rule(other);
-        router.host_rank = self.host.rank_of(other);
+        router.set_host_rank(self.host.rank_of(other), &context.ingress.namespace);
         router.service = service.to_owned();
         router.middlewares = vec![name.clone()];
         self.output.add_router(name, router, &context.source_location);

@@ -16,7 +16,7 @@ use http::StatusCode;
 use telemetry::ReasonCode;
 
 use super::{CompileInput, MergedObjects, RuntimeStatus};
-use crate::index::IndexedRouter;
+use crate::index::{Access, IndexedRouter};
 use crate::{Route, RouteTarget, RouterIndex, Service, ServiceKind, qualify};
 
 /// The HTTP routers that fail closed instead of being dropped.
@@ -67,13 +67,19 @@ impl<'a> ProtectedRouters<'a> {
         router.is_some_and(|router| forwards_nothing(name, &router.service, configuration))
     }
 
+    pub(super) fn access(&self, name: &str, router: &Router, route: &Route) -> Access {
+        if &*route.service_name == NAME || router.is_closed_by_provider() {
+            Access::Closed
+        } else if self.is_guarded(name, router, route) {
+            Access::Guarded
+        } else {
+            Access::Public
+        }
+    }
+
     /// Like [`Self::leads_to_guard`], but quick enough for every router. Only a parent or a
     /// Kubernetes wildcard pays for the search among all routers that finds the parents of guarded ones.
-    pub(super) fn is_guarded(&self, name: &str, router: &Router, route: &Route) -> bool {
-        // A closed route may have lost its access control together with the broken part.
-        if &*route.service_name == NAME || router.is_closed_with_server_error() {
-            return true;
-        }
+    fn is_guarded(&self, name: &str, router: &Router, route: &Route) -> bool {
         match router.host_rank {
             0 | Router::EXACT_HOST_RANK if !router.service.is_empty() => {
                 let has_checks = || self.model.router_protection(name, router).restricts_access();

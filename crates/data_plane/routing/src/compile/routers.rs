@@ -404,9 +404,9 @@ impl<'a> Builder<'_, 'a> {
 
     fn build_indexed_router(&self, root: &Root, rule: Arc<Rule>, route: Route) -> IndexedRouter {
         let tie_breaker = (provider_precedence(self.input, &root.name), Arc::clone(&root.name));
-        let is_protected = self.protected.is_guarded(&root.name, &root.router, &route);
+        let access = self.protected.access(&root.name, &root.router, &route);
         IndexedRouter {
-            host_rank: HostRank::new(&root.router, is_protected),
+            host_rank: HostRank::new(&root.router, access),
             rule,
             priority: effective_priority(&root.router),
             tie_breaker,

@@ -18,28 +18,52 @@ use super::{IndexedRouter, RouterIndex};
 use crate::provider_of;
 use crate::rule::RequestView;
 
+/// Whom a router admits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Access {
+    #[default]
+    Public,
+    Guarded,
+    /// The router is broken and admits no one. Its valid form may be public or guarded.
+    Closed,
+}
+
 /// A router's part in that precedence. The default takes none.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct HostRank {
     /// See [`Router::host_rank`].
     specificity: u8,
-    /// Whether the router has access control.
-    is_protected: bool,
+    access: Access,
+    /// See [`Router::host_namespace`].
+    namespace: Box<str>,
     /// See [`Router::own_priority`].
     own_priority: i64,
 }
 
 impl HostRank {
-    pub(crate) fn new(router: &Router, is_protected: bool) -> Self {
-        Self { specificity: router.host_rank, is_protected, own_priority: router.own_priority }
+    pub(crate) fn new(router: &Router, access: Access) -> Self {
+        Self {
+            specificity: router.host_rank,
+            access,
+            namespace: router.host_namespace.as_str().into(),
+            own_priority: router.own_priority,
+        }
     }
 
-    pub(super) fn is_exact(self) -> bool {
+    fn is_protected(&self) -> bool {
+        self.access != Access::Public
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.access == Access::Closed
+    }
+
+    pub(super) fn is_exact(&self) -> bool {
         self.specificity == Router::EXACT_HOST_RANK
     }
 
     #[inline]
-    pub(super) fn can_yield(self) -> bool {
+    pub(super) fn can_yield(&self) -> bool {
         self.specificity != 0 && self.specificity != Router::EXACT_HOST_RANK
     }
 }
@@ -56,7 +80,7 @@ impl IndexedRouter {
     pub(super) fn is_held_back_by(&self, other: &Self) -> bool {
         let own_priority = self.host_rank.own_priority;
         own_priority != 0
-            && other.host_rank.is_protected
+            && other.host_rank.is_protected()
             && other.sort_key() < (Reverse(own_priority), &self.tie_breaker)
             && !self.has_provider_of(other)
     }
@@ -97,7 +121,7 @@ impl RouterIndex {
         let Some(guarded) = find(&|other| raised.is_held_back_by(other)) else { return raised };
         // The path that has caused the raise may be guarded too, and then keeps its place.
         let lies_between = |other: &IndexedRouter| {
-            other.host_rank.is_protected
+            other.host_rank.is_protected()
                 && other.has_rank_of(raised)
                 && other.sort_key() < guarded.sort_key()
                 && !other.is_held_back_by(guarded)
@@ -125,15 +149,44 @@ impl RouterIndex {
         // router of another provider.
         let guards_against_next = |router: &IndexedRouter| {
             router.host_rank.can_yield()
-                && router.host_rank.is_protected
+                && router.host_rank.is_protected()
                 && router.sort_key() < next.sort_key()
                 && !router.has_provider_of(next)
         };
         let Some(wildcard) = find(&guards_against_next) else { return next };
-        // If the more specific host is guarded too, the wildcard may admit a client that it denies.
-        let narrower = find(&|router| wildcard.yields_to(router) && competes(router));
-        let is_safe =
-            |it: &&IndexedRouter| it.host_rank.is_protected && !next.host_rank.is_protected;
-        narrower.filter(is_safe).unwrap_or(wildcard)
+        let host = find(&|router| wildcard.yields_to(router) && competes(router));
+        let host = host.unwrap_or(wildcard);
+        let precedes_host = |router: &IndexedRouter| {
+            router.host_rank.is_protected()
+                && router.sort_key() < host.sort_key()
+                && competes(router)
+        };
+        let Some(guard) = find(&precedes_host) else { return host };
+        // A wildcard must put no public or foreign host ahead of a guard.
+        let ahead_of_guard = self.find_own_guarded_host(view, wildcard).unwrap_or(wildcard);
+        // A closed router's valid form may be public. Either choice could then admit a denied client.
+        let is_ambiguous = guard.host_rank.is_closed() && !std::ptr::eq(host, ahead_of_guard);
+        if is_ambiguous { guard } else { ahead_of_guard }
+    }
+
+    /// Returns the router that takes a wildcard's request within their namespace, if it is guarded.
+    fn find_own_guarded_host<'a, 'v>(
+        &'a self,
+        view: &'v RequestView<'v>,
+        wildcard: &IndexedRouter,
+    ) -> Option<&'a IndexedRouter> {
+        if wildcard.host_rank.is_closed() {
+            // If its valid form is public, it puts no router ahead of another provider's.
+            return None;
+        }
+        let find_narrower = |wider: &IndexedRouter| {
+            let accepts = |other: &IndexedRouter| {
+                wider.yields_to(other) && wider.host_rank.namespace == other.host_rank.namespace
+            };
+            self.search_among(view, accepts).best_match
+        };
+        let narrowest =
+            std::iter::successors(find_narrower(wildcard), |it| find_narrower(it)).last();
+        narrowest.filter(|it| it.host_rank.is_protected())
     }
 }

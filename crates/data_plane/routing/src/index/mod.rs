@@ -27,6 +27,7 @@ use exchange::{ClientConnectionInfo, Request};
 use foldhash::{HashMap, HashMapExt, HashSet};
 
 use self::bucket::{Bucket, HostBuckets};
+pub(crate) use self::host_ranks::Access;
 pub use self::host_ranks::HostRank;
 pub use self::rank_conflicts::RankConflict;
 pub use self::shadowed_routers::ShadowedRouter;

@@ -55,7 +55,9 @@ impl RouterIndex {
             let view = RequestView::new(&request, &connection);
             let winner = self.select(&view).filter(|_| exact.rule.matches(&view))?;
             let is_won_by_wildcard = winner.yields_to(exact);
-            (is_won_by_wildcard || std::ptr::eq(winner, rival)).then_some(RankConflict {
+            // A closed router admits no one, and has an error of its own.
+            let is_won_by_rival = std::ptr::eq(winner, rival) && !rival.host_rank.is_closed();
+            (is_won_by_wildcard || is_won_by_rival).then_some(RankConflict {
                 exact,
                 winner,
                 is_won_by_wildcard,
