@@ -9,6 +9,7 @@ mod file_option_tests;
 mod flat_priorities;
 pub(crate) mod fragment_export;
 mod fragments;
+mod in_memory;
 mod inventory;
 mod optional_fields;
 pub(crate) mod rejections;

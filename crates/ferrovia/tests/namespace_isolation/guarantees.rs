@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use fastrand::Rng;
 
-use crate::in_memory::Installation;
+use crate::in_memory::{Installation, Process};
 use crate::model::{
     Api, Backend, Cluster, Damage, Guard, NAMESPACES, Place, Reference, Site, Slot, Spelling,
 };
@@ -27,6 +27,7 @@ pub(crate) fn check(cluster: &Cluster, surroundings: &Surroundings) -> Verdict {
     let mut process = installation.start(&valid);
     let expected = process.outcomes();
     check_state(&valid, &expected)?;
+    check_data_node(&process, &expected)?;
     for namespace in NAMESPACES {
         check_isolation(&installation, &valid, namespace, &expected)?;
     }
@@ -34,7 +35,9 @@ pub(crate) fn check(cluster: &Cluster, surroundings: &Surroundings) -> Verdict {
     let damaged = cluster.sites.iter().find(|site| site.damage.is_some());
     if let Some(damaged) = damaged.filter(|site| !has_ambiguous_guard(cluster, site)) {
         process.change_to(cluster);
-        for outcomes in [process.outcomes(), installation.start(cluster).outcomes()] {
+        for process in [process, installation.start(cluster)] {
+            let outcomes = process.outcomes();
+            check_data_node(&process, &outcomes)?;
             check_state(cluster, &outcomes)?;
             check_breaking(cluster, damaged, &expected, &outcomes)?;
         }
@@ -79,6 +82,15 @@ pub(crate) fn check_state(cluster: &Cluster, outcomes: &Outcomes) -> Verdict {
                 format!("{probe:?} gets {replies:?}")
             })?;
         }
+    }
+    Ok(())
+}
+
+fn check_data_node(control_node: &Process<'_>, expected: &Outcomes) -> Verdict {
+    for (probe, replies) in control_node.data_node().outcomes() {
+        require(replies == expected[&probe], "a data node replies as its control node", || {
+            format!("{probe:?} gets {:?}, but {replies:?} from a data node", expected[&probe])
+        })?;
     }
     Ok(())
 }

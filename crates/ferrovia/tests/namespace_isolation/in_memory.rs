@@ -105,6 +105,14 @@ impl Process<'_> {
         self.objects = objects;
     }
 
+    /// Returns a new data node of this process.
+    pub(crate) fn data_node(&self) -> Process<'_> {
+        let installation @ Installation { configuration, built_in, .. } = self.installation;
+        let evaluated = self.evaluated.evaluate_on_data_node(configuration, built_in);
+        let providers = installation.providers.start();
+        Process { installation, providers, objects: Vec::new(), evaluated }
+    }
+
     pub(crate) fn has_errors(&self) -> bool {
         self.evaluated.diagnostics.iter().any(config::Diagnostic::is_error)
     }

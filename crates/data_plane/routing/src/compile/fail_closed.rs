@@ -54,11 +54,12 @@ impl<'a> ProtectedRouters<'a> {
     }
 
     pub(super) fn contains(&self, name: &str, router: &Router) -> bool {
-        self.leads_to_guard(name, router) || self.blocks_requests(name)
+        self.leads_to_guard(name, router) || self.must_stay(name) || self.blocks_requests(name)
     }
 
+    /// Depends only on the configuration, so that all nodes rank their routers alike.
     fn leads_to_guard(&self, name: &str, router: &Router) -> bool {
-        self.model.router_protection(name, router).restricts_access() || self.must_stay(name)
+        self.model.router_protection(name, router).restricts_access() || self.is_above_guard(name)
     }
 
     fn blocks_requests(&self, name: &str) -> bool {
@@ -134,8 +135,11 @@ impl<'a> ProtectedRouters<'a> {
     }
 
     fn must_stay(&self, name: &str) -> bool {
-        (self.input.fails_closed)(ConfigObjectKind::Router, name)
-            || self.ancestors.get_or_init(|| self.protecting_ancestors()).contains(name)
+        (self.input.fails_closed)(ConfigObjectKind::Router, name) || self.is_above_guard(name)
+    }
+
+    fn is_above_guard(&self, name: &str) -> bool {
+        self.ancestors.get_or_init(|| self.protecting_ancestors()).contains(name)
     }
 
     /// Returns the routers above those with access control. Dropping one would drop that protection.
