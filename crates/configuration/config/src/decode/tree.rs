@@ -142,7 +142,7 @@ impl<'a> TreeSource<'a> {
                 name.eq_ignore_ascii_case(&key.text) && !allow_empty::is_internal(structure, name)
             };
             let Some(name) = known.iter().find(is_it) else {
-                self.report_unknown_key(key, node, known);
+                self.report_unknown_key(structure, key, node, known);
                 continue;
             };
             if ldap_allowlists::is_emptied(structure, key, node) {
@@ -226,12 +226,20 @@ impl<'a> TreeSource<'a> {
         fields.retain(|field| !ignored.contains(&field.name));
     }
 
-    fn report_unknown_key(&self, key: &MappingKey, value: &ConfigTreeNode, known: Names) {
-        let hint = match suggest::nearest(&key.text, known.iter().copied()) {
+    fn report_unknown_key(
+        &self,
+        structure: &str,
+        key: &MappingKey,
+        value: &ConfigTreeNode,
+        known: Names,
+    ) {
+        let settable = known.iter().copied().filter(|it| !allow_empty::is_internal(structure, it));
+        let settable: Vec<&str> = settable.collect();
+        let hint = match suggest::nearest(&key.text, settable.iter().copied()) {
             Some(nearest) => Some(format!("did you mean {nearest:?}?")),
-            None if known.is_empty() => None,
-            None if known.len() <= LISTED_KEYS_MAX => {
-                Some(format!("known keys are {}", known.join(", ")))
+            None if settable.is_empty() => None,
+            None if settable.len() <= LISTED_KEYS_MAX => {
+                Some(format!("known keys are {}", settable.join(", ")))
             }
             None => None,
         };
