@@ -88,9 +88,15 @@ pub(crate) fn check_state(cluster: &Cluster, outcomes: &Outcomes) -> Verdict {
 
 fn check_data_node(control_node: &Process<'_>, expected: &Outcomes) -> Verdict {
     for (probe, replies) in control_node.data_node().outcomes() {
-        require(replies == expected[&probe], "a data node replies as its control node", || {
-            format!("{probe:?} gets {:?}, but {replies:?} from a data node", expected[&probe])
-        })?;
+        // A broken route that only requires a client certificate may leave its path to a fallback with
+        // the same one. A data node closes it instead, if it is closed on any other entry point.
+        let stays_closed =
+            probe.is_tls() && control_node.has_errors() && replies == [Reply::Other(404)].into();
+        require(
+            stays_closed || replies == expected[&probe],
+            "a data node replies as its control node",
+            || format!("{probe:?} gets {:?}, but {replies:?} from a data node", expected[&probe]),
+        )?;
     }
     Ok(())
 }
@@ -119,11 +125,10 @@ fn check_isolation(
         }
         let after = &together[&probe];
         let mut serving = pods(after).filter_map(|pod| alone.site(pod.slot));
-        // If another namespace's older route displaces the guarded one, its public twin remains.
+        // If another namespace's older duplicate displaces a route, another provider's route remains.
         let has_displaced_twin = |site: &Site| {
             let route = |it: &Site| (it.host, it.path, it.is_exact);
-            let mut twins =
-                alone.sites.iter().filter(|it| it.api != site.api && route(it) == route(site));
+            let mut twins = alone.sites.iter().filter(|it| it.api != site.api && probe.is_for(it));
             twins.any(|twin| {
                 let older = cluster.sites.iter().take_while(|it| it.slot != twin.slot);
                 let mut foreign = older.filter(|it| it.namespace() != namespace);
