@@ -27,7 +27,7 @@ pub(crate) fn check(cluster: &Cluster, surroundings: &Surroundings) -> Verdict {
     let mut process = installation.start(&valid);
     let expected = process.outcomes();
     check_state(&valid, &expected)?;
-    check_data_node(&process, &expected)?;
+    check_data_node(&valid, &process, &expected)?;
     for namespace in NAMESPACES {
         check_isolation(&installation, &valid, namespace, &expected)?;
     }
@@ -37,7 +37,7 @@ pub(crate) fn check(cluster: &Cluster, surroundings: &Surroundings) -> Verdict {
         process.change_to(cluster);
         for process in [process, installation.start(cluster)] {
             let outcomes = process.outcomes();
-            check_data_node(&process, &outcomes)?;
+            check_data_node(cluster, &process, &outcomes)?;
             check_state(cluster, &outcomes)?;
             check_breaking(cluster, damaged, &expected, &outcomes)?;
         }
@@ -86,12 +86,17 @@ pub(crate) fn check_state(cluster: &Cluster, outcomes: &Outcomes) -> Verdict {
     Ok(())
 }
 
-fn check_data_node(control_node: &Process<'_>, expected: &Outcomes) -> Verdict {
+fn check_data_node(cluster: &Cluster, control_node: &Process<'_>, expected: &Outcomes) -> Verdict {
     for (probe, replies) in control_node.data_node().outcomes() {
         // A broken route that only requires a client certificate may leave its path to a fallback with
         // the same one. A data node closes it instead, if it is closed on any other entry point.
-        let stays_closed =
-            probe.is_tls() && control_node.has_errors() && replies == [Reply::Other(404)].into();
+        let mut neighbors = cluster.sites.iter().filter(|site| probe.has_host_of(site));
+        let needs_certificate = cluster.defaults.iter().any(|it| it.requires_certificate)
+            || neighbors.any(Site::asks_for_certificate);
+        let stays_closed = probe.is_tls()
+            && needs_certificate
+            && control_node.has_errors()
+            && replies == [Reply::Other(404)].into();
         require(
             stays_closed || replies == expected[&probe],
             "a data node replies as its control node",

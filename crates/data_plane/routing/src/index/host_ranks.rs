@@ -7,6 +7,10 @@
 //! above that host's routers from other providers, and any tenant could add such a wildcard. So a
 //! router keeps its priority, and is skipped for the requests that a more specific one matches.
 //!
+//! Skipping a guarded wildcard must not pass its requests to another provider's router. So the more
+//! specific host takes its place. If that would skip a guard, the host must be guarded and in the
+//! wildcard's namespace; otherwise the wildcard serves.
+//!
 //! Within one hostname, priorities are raised to put longer paths first. If another namespace's
 //! path caused that, the raise does not count against a guarded router of another provider.
 
