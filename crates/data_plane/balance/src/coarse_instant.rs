@@ -35,7 +35,7 @@ impl CoarseInstant {
 
     /// Returns this timestamp minus `duration`, which is capped at a year.
     #[must_use]
-    pub(crate) fn saturating_sub(self, duration: Duration) -> Self {
+    pub fn saturating_sub(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(millis(duration).min(YEAR_MS)))
     }
 

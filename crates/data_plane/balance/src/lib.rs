@@ -1,6 +1,6 @@
 //! Load balancing strategies, session affinity and health state, without I/O or a clock.
 //!
-//! All state is shared between workers and updated lock-free, as atomic counters and timestamps.
+//! All state is shared between workers, mostly as atomic counters and timestamps. No worker waits.
 //! Strategies return an index; the caller maps it to a server and supplies the current time.
 //!
 //! Start at `strategy.rs`.
@@ -11,10 +11,14 @@
 //! - Sticky cookies and stick tables: `sticky_cookie.rs`, `stick_table.rs`
 //! - Health: `health.rs`, `rise_fall.rs`, `failure_window.rs`, `rate_window.rs`
 //! - Suspect, refusing and silent servers: `reachability/`
+//! - Servers that fail or stall beside their peers: `avoidance/`
+//! - The order of a queue whose clients leave: `abandonment.rs`
 //! - Latency: `load.rs`, `connect_time.rs`
 //! - Rate and concurrency limits: `counter_table.rs`. Workers share it, because with per-worker
 //!   counters a limit of two requests would allow two per core
 
+mod abandonment;
+pub mod avoidance;
 mod coarse_instant;
 mod connect_time;
 pub mod counter_table;
@@ -35,6 +39,7 @@ mod stick_table;
 mod sticky_cookie;
 mod strategy;
 
+pub use self::abandonment::Abandonment;
 pub use self::coarse_instant::CoarseInstant;
 pub use self::connect_time::ConnectTime;
 pub use self::failure_window::FailureWindow;
