@@ -59,6 +59,7 @@ pub(crate) fn describe_state(server: &ServerSummary) -> String {
         (member.use_client_port, "client's port"),
         (member.unreachable, "unreachable"),
         (member.ejected, "ejected"),
+        (member.avoided.is_some(), "avoided"),
         (member.unverified, "unverified"),
     ];
     notes.extend(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, note)| (*note).to_owned()));

@@ -153,6 +153,15 @@ impl ProxyError {
         )
     }
 
+    /// Returns `true` if the server itself has closed or reset the connection of a request.
+    pub fn is_dropped(&self) -> bool {
+        self.is_connection_lost()
+            && self.counts_against_server()
+            && self.refusal.is_none()
+            && !self.is_abandoned
+            && !self.is_cancelled
+    }
+
     /// Returns `true` if a request with this method may be resent without an operator's `retry`.
     ///
     /// Idempotence covers a repetition, but not a reordering (RFC 9110, 9.2.2). After an abandoned

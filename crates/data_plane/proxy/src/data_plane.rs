@@ -215,6 +215,8 @@ impl DataPlane {
     /// Activates a snapshot and returns the previous one. In-flight requests finish on the snapshot
     /// that they started with.
     pub fn publish_snapshot(&self, snapshot: Arc<RoutingSnapshot>) -> Arc<RoutingSnapshot> {
+        // First, so that no request finds its route gone before its outage has begun.
+        self.workers.outages.record_reload(&self.workers.snapshot.load_full(), &snapshot);
         let previous = self.workers.snapshot.swap(snapshot);
         self.workers.broadcast(|_| WorkerCommand::Tick);
         previous

@@ -53,6 +53,8 @@
 //!
 //! - Forwarding: `upstream/forward.rs`, then `upstream/non_multiplexed/send.rs` or
 //!   `upstream/http2/send.rs`
+//! - Slow responses, and second copies of requests: `upstream/lateness.rs`
+//! - Holding requests while a service restarts: `holding/`, `http/hold.rs`
 //! - Idle connections: `upstream/pool.rs`, `upstream/idle_expiry.rs`, `upstream/idle_list.rs`
 //! - Pinned connections (NTLM): `upstream/ntlm_pinning.rs`
 //! - Closing connections to a server that is down: `upstream/server_watch.rs`;
@@ -103,6 +105,7 @@ mod flow_control;
 mod future_pool;
 mod handshake_queue;
 mod header_pool;
+mod holding;
 mod http;
 mod http1;
 mod http2;

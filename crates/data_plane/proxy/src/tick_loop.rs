@@ -41,6 +41,7 @@ pub(crate) async fn run(worker: &Worker) {
             swept_at = now;
             if worker.index == 0 {
                 worker.failure_log().log_due_summaries(now);
+                worker.workers.outages.remove_expired(now);
             }
             worker.connection_pool.sweep(now);
             worker.pipes.close_idle();

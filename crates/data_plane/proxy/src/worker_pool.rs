@@ -15,6 +15,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
 use crate::connection_limit::ConnectionSlot;
+use crate::holding::Outages;
 use crate::listener::{EntryPoint, ListenerJob, SiteCheckJob};
 use crate::multiplexed::flood::AbuseCounters;
 use crate::observe::FailureLog;
@@ -37,6 +38,7 @@ pub(crate) struct WorkerPool {
     /// The open ports of all port ranges.
     pub(crate) range_ports: LiveGauge,
     pub(crate) overload: OverloadState,
+    pub(crate) outages: Outages,
     is_draining: AtomicBool,
     handles: Vec<Handle>,
     /// Each worker sets its own when it starts.
@@ -76,6 +78,7 @@ impl WorkerPool {
             stalled_listeners: LiveGauge::default(),
             range_ports: LiveGauge::default(),
             overload: OverloadState::default(),
+            outages: Outages::default(),
             is_draining: AtomicBool::new(false),
             handles,
             runtimes: vec![Default::default(); count.get()],

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use balance::avoidance::ResponseHistory;
 use balance::reachability::{ServerEvent, ServerState};
 use balance::{
     AdminState, CoarseInstant, ConnectTime, DrainPhase, HealthState, LoadStats, RateWindow,
@@ -17,6 +18,7 @@ use balance::{
 use clients::Ipv6Zone;
 use telemetry::ReasonCode;
 use telemetry::metrics::LiveGauge;
+use tokio::sync::Notify;
 
 use crate::server_usage::{ServerUsage, UsageCounts};
 use crate::wait_list::{Queue, WaitList};
@@ -44,6 +46,10 @@ pub struct Endpoint {
     /// Of the current addresses, the one that has been listed longest.
     oldest_address: ArcSwapOption<SocketAddr>,
     pub health: HealthState,
+    /// Asks for an active health check before the next regular one.
+    pub check_request: Notify,
+    /// How it responds to HTTP requests, if its pool avoids failing servers.
+    pub responses: ResponseHistory,
     /// Operator overrides. They last as long as the server is configured.
     pub overrides: RuntimeOverrides,
     /// The name under which the server's machine is drained.
@@ -131,6 +137,8 @@ impl Endpoint {
             addresses: ArcSwap::default(),
             oldest_address: ArcSwapOption::empty(),
             health,
+            check_request: Notify::new(),
+            responses: ResponseHistory::default(),
             overrides: RuntimeOverrides::default(),
             drained_machine: ArcSwapOption::empty(),
             usage: ServerUsage::default(),
@@ -440,6 +448,12 @@ impl InFlightGuard {
     pub(crate) fn try_acquire(endpoint: &Arc<Endpoint>, queue: &Arc<Queue>) -> Option<Self> {
         let new_guard = || Self { endpoint: Arc::clone(endpoint), queue: Some(Arc::clone(queue)) };
         endpoint.load.try_increment_in_flight(endpoint.in_flight_max()).then(new_guard)
+    }
+
+    /// Takes over the slot of a request that is about to release it.
+    pub(crate) fn inherit(endpoint: &Arc<Endpoint>, queue: &Arc<Queue>) -> Self {
+        endpoint.load.increment_in_flight();
+        Self { endpoint: Arc::clone(endpoint), queue: Some(Arc::clone(queue)) }
     }
 
     /// Wakes the next queued request.

@@ -15,6 +15,7 @@
 //! - TCP router rules: `layer4/`, `rule/tcp/`; built in `compile/layer4/`
 //! - Services and servers: `service.rs`, `endpoint.rs`
 //! - The server pool of HTTP, TCP and UDP load balancers: `pool/mod.rs`, `compile/server_pool.rs`
+//! - Avoiding a failing server: `pool/avoidance.rs`; waiting for a restart: `pool/restart.rs`
 //! - The progress of a drain: `server_usage.rs`
 //! - A server's last failures: `last_failure.rs`, `recent_outcomes.rs`
 //! - The request and the results of a site check: `site_check.rs`
@@ -64,7 +65,8 @@ pub use self::index::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
 pub use self::last_failure::{LastFailure, ServerLastFailures};
 pub use self::pool::{
     Ejection, MemberStatus, PassiveHealthCheck, Pick, PickContext, PickPreview, PickReason,
-    QueueError, Reachability, RetryBudget, ServerPool, SessionRole,
+    QueueError, Reachability, ReportedWait, RetryBudget, ServerPool, SessionRole, TrialRequest,
+    WaitCheck,
 };
 pub use self::recent_outcomes::{FailureStage, RecentOutcomes, RequestTrend};
 pub use self::redis::{RedisConnections, RedisSettings};
@@ -77,4 +79,5 @@ pub use self::service::{
 pub use self::shared_counts::{ReplicatedStateHandle, ReplicatedStickTable};
 pub use self::snapshot::{EntryPointRoutes, RoutingSnapshot};
 pub use self::timeouts::{AttemptTimeouts, RouterTimeouts, TimeoutOverride};
+pub use self::wait_list::{Ticket, WaitList, Waiter};
 pub use config::qualified_names::{provider_of, qualify, split_name};

@@ -1,7 +1,7 @@
 //! hot path
 //!
 //! The outcomes of a server's last requests and probes, for display. Load balancing uses them only
-//! to release sticky clients.
+//! to release sticky clients, and to tell an outage from a single failure.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -84,6 +84,11 @@ impl RecentOutcomes {
     /// Returns when the last probe passed, if it did.
     pub fn probe_passed_at(&self) -> Option<Instant> {
         self.probe_passed_at.load().as_deref().copied()
+    }
+
+    /// Returns `true` if the last request has failed.
+    pub fn has_failed_last(&self) -> bool {
+        self.failure_bits.load(Relaxed) & 1 == 1
     }
 
     /// Returns `true` if the last two requests have both failed.

@@ -453,6 +453,14 @@ impl Service {
         }
     }
 
+    /// Returns the load balancers in this subtree whose responses can reach the client.
+    pub fn load_balancers(&self) -> Vec<(&Self, &LoadBalancer)> {
+        match &self.kind {
+            ServiceKind::LoadBalancer(balancer) => vec![(self, balancer)],
+            kind => kind.responders().flat_map(|child| child.load_balancers()).collect(),
+        }
+    }
+
     /// Returns the load balancer, if this service is one.
     pub fn load_balancer(&self) -> Option<&LoadBalancer> {
         match &self.kind {

@@ -13,7 +13,7 @@ use crate::gateway_listener_hostnames::GatewayListenerHostnames;
 use crate::index::route::Route;
 use crate::layer4::{ConnectionRouteMatch, TcpRoutes, UdpRoute};
 use crate::rule::TcpConnectionView;
-use crate::{ReplicatedStateHandle, RouterIndex};
+use crate::{LoadBalancer, ReplicatedStateHandle, RouterIndex};
 
 /// Everything that the data plane needs from one configuration. Immutable and shared by all
 /// workers.
@@ -40,10 +40,14 @@ impl RoutingSnapshot {
         Some(if connection.is_tls() { &routes.https } else { &routes.http })
     }
 
+    /// Returns the HTTP load balancer with this name, if a router uses it.
+    pub fn load_balancer(&self, service: &str) -> Option<&LoadBalancer> {
+        self.services.get(service)?.compiled.as_ref()?.0.load_balancer()
+    }
+
     /// Returns `true` if an HTTP load balancer has a server with this URL.
     pub fn has_http_server(&self, service: &str, url: &str) -> bool {
-        let service = self.services.get(service).and_then(|info| info.compiled.as_ref());
-        service.and_then(|it| it.0.load_balancer()).is_some_and(|it| it.pool.has_server(url))
+        self.load_balancer(service).is_some_and(|balancer| balancer.pool.has_server(url))
     }
 
     /// Returns `true` if a TCP load balancer has a server with this address.

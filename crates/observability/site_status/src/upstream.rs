@@ -60,7 +60,11 @@ impl<'a> ServerSubject<'a> {
                 "An operator took the server out of rotation.",
             );
         }
-        if let Some(problem) = self.health_problem(now).or_else(|| self.request_problem()) {
+        if let Some(problem) = self
+            .health_problem(now)
+            .or_else(|| self.avoidance_problem(now))
+            .or_else(|| self.request_problem())
+        {
             return problem;
         }
         let verified = |cause: &'static str| Verdict::new(State::Ok, Code::UpstreamVerified, cause);
@@ -108,6 +112,15 @@ impl<'a> ServerSubject<'a> {
             Some(outage) => verdict.with_time(outage.time),
             None => verdict,
         })
+    }
+
+    /// An avoided server gets too few requests for their failures to show that it is broken.
+    pub(crate) fn avoidance_problem(self, now: Instant) -> Option<Verdict> {
+        let avoidance = self.endpoint.responses.avoidance(CoarseInstant::from_instant(now));
+        let why = avoidance.filter(|it| it.is_lasting)?.cause.as_str();
+        let cause = format!("`{}` is avoided: {why}.", redacted_url(self.name));
+        let verdict = Verdict::new(State::Warning, Code::UpstreamFailing, cause);
+        Some(verdict.with_fix("Check the application's log, or drain the server."))
     }
 
     fn request_problem(self) -> Option<Verdict> {

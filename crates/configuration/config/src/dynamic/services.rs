@@ -138,6 +138,15 @@ pub struct ServersLoadBalancer {
     /// that clients outwait a restart. Default: 0. Not in Traefik. Example: `3`.
     #[serde(skip_serializing_if = "is_zero")]
     pub connect_retries: u32,
+    /// Time for which requests wait if the service has been answering and loses its last server, as
+    /// in a restart. It counts from the start of the outage. 0 holds no request. Default: 10s. Not in
+    /// Traefik. Example: `30s`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold_timeout: Option<Duration>,
+    /// Keeps the share of a server that fails or stalls far more often than its peers. Default:
+    /// false. Not in Traefik.
+    #[serde(skip_serializing_if = "is_false")]
+    pub disable_avoidance: bool,
     /// Settings for `fastcgi://` servers, such as PHP-FPM. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fastcgi: Option<FastCgi>,
@@ -174,6 +183,8 @@ impl Default for ServersLoadBalancer {
             retry_budget: None,
             max_queue_length: 0,
             connect_retries: 0,
+            hold_timeout: None,
+            disable_avoidance: false,
             slow_start: Duration::default(),
             queue_timeout: Duration::default(),
             fastcgi: None,

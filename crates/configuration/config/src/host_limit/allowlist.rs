@@ -257,7 +257,7 @@ const SERVICE_OPTIONS: Table = &[
         "loadBalancer",
         "strategy passHostHeader slowStart queueTimeout closeConnectionsWhenDown responseForwarding.flushInterval \
          allBackups closeConnectionsOnFailback maxQueueLength hash.by hash.name retryBudget.percent \
-         retryBudget.minRetries connectRetries",
+         retryBudget.minRetries connectRetries holdTimeout disableAvoidance",
     ),
     (
         "loadBalancer.outlierDetection",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use balance::{AdminState, CoarseInstant, RiseFallCounter};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::limiter::ProbeLimiter;
 use super::schedule::ProbeSchedule;
@@ -39,7 +39,14 @@ impl Checker {
                 }
                 let interval = schedule.interval(is_up, health.check_streak());
                 let due = schedule.next_probe(interval, Instant::now());
-                if timeout_at(due, &mut imported).await.is_err() {
+                let is_imported = tokio::select! {
+                    biased;
+                    () = &mut imported => true,
+                    () = sleep_until(due) => false,
+                    // Requests are held until the server is up.
+                    () = endpoint.check_request.notified() => false,
+                };
+                if !is_imported {
                     schedule.advance(interval, Instant::now());
                     break;
                 }

@@ -17,22 +17,41 @@ pub(super) struct RouteOrigin<'s> {
     pub(super) route: &'s Route,
 }
 
-impl RouteOrigin<'_> {
-    fn route_in<'a>(
-        &self,
-        snapshot: &'a RoutingSnapshot,
-        (request, connection): RequestOnConnection<'_>,
-    ) -> Option<&'a Route> {
-        let mut original = request.clone_head();
-        original.restore_client_target();
-        let route: &Route = snapshot.find_route(&original, connection)?;
-        Some(route)
-    }
+/// How the current configuration differs for a held request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RouteChange {
+    /// At most the servers have changed, and [`ExchangeDriver::current_service`] finds them.
+    Compatible,
+    /// The request must be routed afresh.
+    Incompatible,
 }
 
 pub(super) type RequestOnConnection<'a> = (&'a Request, &'a ClientConnectionInfo);
 
 impl ExchangeDriver<'_> {
+    /// Compares the route of a request that waits for `service` with the current one.
+    pub(super) fn route_change(
+        &self,
+        service: &Service,
+        request: RequestOnConnection<'_>,
+    ) -> RouteChange {
+        let Some(origin) = &self.origin else { return RouteChange::Compatible };
+        let Some(snapshot) = self.worker.snapshot_after(origin.snapshot) else {
+            return RouteChange::Compatible;
+        };
+        let is_same_route =
+            self.route_in(&snapshot, request).is_some_and(|it| std::ptr::eq(it, origin.route));
+        // Passing a middleware twice would count twice against a rate limit, and needs the body.
+        let keeps_its_stages = || {
+            !self.original.is_unedited()
+                && self.successor(service, request).is_some_and(|it| it.load_balancer().is_some())
+        };
+        match is_same_route || keeps_its_stages() {
+            true => RouteChange::Compatible,
+            false => RouteChange::Incompatible,
+        }
+    }
+
     /// Returns `true` if a reload has put a guard before `service` that the request has not passed.
     pub(super) fn has_missed_guard(
         &self,
@@ -41,7 +60,7 @@ impl ExchangeDriver<'_> {
     ) -> bool {
         let Some(origin) = &self.origin else { return false };
         let Some(snapshot) = self.worker.snapshot_after(origin.snapshot) else { return false };
-        let route = origin.route_in(&snapshot, request);
+        let route = self.route_in(&snapshot, request);
         let stages = route.iter().flat_map(|route| &route.stages).chain(&service.stages);
         stages.filter(|stage| stage.is_guard()).any(|guard| {
             self.chain.stages.iter().all(|passed| instance(passed.stage) != instance(guard))
@@ -56,7 +75,8 @@ impl ExchangeDriver<'_> {
         url: &str,
         record: &AccessRecord,
     ) -> bool {
-        let is_retry = self.connect_retry_count > 0 || record.retry_count > 0;
+        let is_retry =
+            self.connect_retry_count > 0 || record.retry_count > 0 || self.hold.is_some();
         let Some(origin) = self.origin.as_ref().filter(|_| is_retry) else { return false };
         let Some(snapshot) = self.worker.snapshot_after(origin.snapshot) else { return false };
         origin.snapshot.has_http_server(service, url) && !snapshot.has_http_server(service, url)
@@ -69,9 +89,22 @@ impl ExchangeDriver<'_> {
         service: &Service,
         request: RequestOnConnection<'_>,
     ) -> Option<Arc<Service>> {
+        // A removed server that is still draining is better than none, unless the request can wait.
+        self.successor(service, request).filter(|current| {
+            self.hold.is_some()
+                || current.reachability(self.worker.clock.coarse_now()) != Reachability::Down
+        })
+    }
+
+    /// Returns the current version of a service, if the same router and middlewares lead to it.
+    fn successor(
+        &self,
+        service: &Service,
+        request: RequestOnConnection<'_>,
+    ) -> Option<Arc<Service>> {
         let origin = self.origin.as_ref()?;
         let snapshot = self.worker.snapshot_after(origin.snapshot)?;
-        let (old, new) = (origin.route, origin.route_in(&snapshot, request)?);
+        let (old, new) = (origin.route, self.route_in(&snapshot, request)?);
         let (RouteTarget::Service(old_root), RouteTarget::Service(new_root)) =
             (&old.target, &new.target)
         else {
@@ -83,10 +116,24 @@ impl ExchangeDriver<'_> {
         {
             return None;
         }
-        let current = find_successor(service, old_root, new_root)?;
-        // A removed server that is still draining is better than none.
-        (current.reachability(self.worker.clock.coarse_now()) != Reachability::Down)
-            .then(|| Arc::clone(current))
+        find_successor(service, old_root, new_root).cloned()
+    }
+
+    /// Returns the route that the request would take in another snapshot.
+    fn route_in<'a>(
+        &self,
+        snapshot: &'a RoutingSnapshot,
+        (request, connection): RequestOnConnection<'_>,
+    ) -> Option<&'a Route> {
+        let route: &Route = match self.original.copy() {
+            Some((request, connection)) => snapshot.find_route(request, connection)?,
+            None => {
+                let mut original = request.clone_head();
+                original.restore_client_target();
+                snapshot.find_route(&original, connection)?
+            }
+        };
+        Some(route)
     }
 }
 

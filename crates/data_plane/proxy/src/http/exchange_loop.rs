@@ -1,7 +1,7 @@
 //! hot path
 //!
-//! The exchange loop: routes a request, runs the middlewares' request phases, forwards it to an
-//! upstream, and runs the response phases in reverse. Start reading at [`run`].
+//! The exchange loop: runs the middlewares' request phases of a routed request, forwards it to an
+//! upstream, and runs the response phases in reverse. `route_request.rs` starts it.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,94 +12,28 @@ use ::exchange::{
 };
 use http::StatusCode;
 use routing::{
-    Failover, FilesWithScripts, LoadBalancer, Mirroring, NginxService, RouteTarget,
-    RoutingSnapshot, Service, ServiceKind,
+    Failover, FilesWithScripts, LoadBalancer, Mirroring, NginxService, RouteTarget, Service,
+    ServiceKind,
 };
 use telemetry::{AccessRecord, ReasonCode};
 
 use crate::http::chain::{ChainStage, MiddlewareChain, RouteHop};
-use crate::http::client_connection_state::ClientContext;
 use crate::http::current_service::RouteOrigin;
 use crate::http::exchange_client::ClientSide;
+use crate::http::hold::{AfterHold, Hold};
 use crate::http::local_responses::{
-    advertise_http3, end_with_failure, no_match, no_server, prepend_sticky_cookies,
-    record_middleware_response, respond_locally, route_rejection, set_internal_response,
+    end_with_failure, no_match, no_server, prepend_sticky_cookies, record_middleware_response,
+    respond_locally, set_internal_response,
 };
+use crate::http::original_request::OriginalRequest;
 use crate::http::request_origin::Downstream;
 use crate::http::response_phases::RetryAction;
-use crate::http::subrequest::Subrequests;
-use crate::http::{
-    cache_sides, client_auth, failover_and_mirroring, foreign_identity, local_responses,
-};
+use crate::http::{cache_sides, failover_and_mirroring, foreign_identity};
 use crate::observe::{self, SERVICE_PREFIX, ServiceCall, spans};
-use crate::on_demand_tls;
 use crate::overload::admission::{admit_request, try_admit_request};
 use crate::upstream::attempt::AttemptHistory;
 use crate::visits::{self, Responder};
 use crate::worker::Worker;
-
-/// Produces the response to a client's request. Its route and middlewares are from one snapshot.
-pub(crate) async fn run(
-    context: &ClientContext<'_>,
-    client: ClientSide<'_>,
-    exchange: &mut Exchange,
-    snapshot: &RoutingSnapshot,
-) {
-    let ClientContext { worker, connection, settings, .. } = *context;
-    observe::record_request(&mut exchange.record, &exchange.request, connection, &settings.http);
-    if let Some(challenges) = &settings.http.acme_challenges
-        && let Request { authority, target, .. } = &exchange.request
-        && let Some(key_authorization) =
-            challenges.key_authorization(authority.name(), target.path())
-    {
-        exchange.response = Response::with_body(StatusCode::OK, key_authorization);
-        return advertise_http3(settings, &mut exchange.response);
-    }
-    if settings.on_demand_tls.is_some() && !connection.is_tls() {
-        on_demand_tls::prefetch_certificate(settings, snapshot, &exchange.request, connection);
-    }
-    let Some(route) = snapshot.find_route(&exchange.request, &exchange.connection) else {
-        worker.observers.begin_trace(exchange, settings.http.observability);
-        visits::sample_unrouted(worker, exchange);
-        local_responses::respond_unrouted(exchange, snapshot);
-        return advertise_http3(settings, &mut exchange.response);
-    };
-    observe::record_route(&mut exchange.record, route);
-    let is_unobserved = !route.observability.metrics;
-    if let Some(parent_span) = worker.observers.begin_trace(exchange, route.observability) {
-        exchange.subrequest_client = Subrequests::with_trace(worker, parent_span, is_unobserved);
-    } else if is_unobserved {
-        exchange.subrequest_client = worker.unobserved_subrequest_client();
-    }
-    if !client_auth::is_admitted(snapshot, exchange) {
-        let (response, reason) = local_responses::misdirected();
-        return respond_locally(exchange, response, reason);
-    }
-    if let Some((response, reason)) = route_rejection(snapshot, route, exchange) {
-        respond_locally(exchange, response, reason);
-        return advertise_http3(settings, &mut exchange.response);
-    }
-    if route.has_later_cache {
-        exchange.cache_notes.record_arrival(&exchange.request);
-    }
-    visits::sample_request(worker, route, exchange);
-    if !try_admit_request(worker, client.timer(), route, exchange)
-        && !Box::pin(admit_request(worker, client.timer(), route, exchange)).await
-    {
-        return;
-    }
-    let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
-    let mut driver = ExchangeDriver::new(worker, downstream, RouteHop::Route(route));
-    driver.origin = Some(RouteOrigin { snapshot, route });
-    driver.enter_hop(driver.hop, exchange);
-    driver.run_to_completion(exchange).await;
-    if exchange.response.is_interstitial {
-        exchange.response.enforce_interstitial_headers();
-    }
-    if let Some(failure) = &exchange.failure {
-        worker.failure_log().record_request_failure(&exchange.record, failure, worker.clock.now());
-    }
-}
 
 /// Creates an exchange.
 #[inline(always)]
@@ -146,6 +80,9 @@ pub(super) struct ExchangeDriver<'s> {
     pub(super) origin: Option<RouteOrigin<'s>>,
     /// The request may have waited since then.
     pub(super) has_waited: bool,
+    pub(super) original: OriginalRequest,
+    /// Set once the request has been held for a restarting service.
+    pub(super) hold: Option<Box<Hold>>,
     /// The current router or service.
     pub(super) hop: RouteHop<'s>,
     /// Number of stages that have passed the request.
@@ -187,6 +124,8 @@ impl<'s> ExchangeDriver<'s> {
             hop,
             origin: None,
             has_waited: false,
+            original: OriginalRequest::Unedited,
+            hold: None,
             passed_stage_count: 0,
             attempts: AttemptHistory::default(),
             retried_servers: Vec::new(),
@@ -206,6 +145,9 @@ impl<'s> ExchangeDriver<'s> {
                 self.store_result(Err(failure), None, exchange);
             } else {
                 self.run_request_phases(exchange).await;
+            }
+            if self.hold.as_ref().is_some_and(|hold| hold.is_rerouted) {
+                return;
             }
             if exchange.cache_notes.fetch_log.is_some() {
                 self.report_to_caches(exchange);
@@ -266,6 +208,7 @@ impl<'s> ExchangeDriver<'s> {
         if let RouteHop::Route(route) = hop {
             spans::enter_router(&mut exchange.record, route, self.chain.stages.len());
             if let Some(filter) = &route.identity_filter {
+                self.keep_original(exchange);
                 foreign_identity::remove(filter, route, exchange);
             }
             if let Some(timeouts) = &route.timeouts
@@ -273,6 +216,9 @@ impl<'s> ExchangeDriver<'s> {
             {
                 client.apply_timeouts(&self.worker.clock, timeouts);
             }
+        }
+        if !hop.stages().is_empty() {
+            self.keep_original(exchange);
         }
         exchange.cache_notes.record_hop(hop.stages());
         self.chain.enter_hop(hop);
@@ -358,6 +304,7 @@ impl<'s> ExchangeDriver<'s> {
                     return set_internal_response(exchange, response, service.error_reason());
                 }
                 Action::Scripted(FilesWithScripts { file_service, script_service }) => {
+                    self.keep_original(exchange);
                     let response = file_service.respond(exchange).await;
                     if exchange.request.script().is_none() {
                         let reason = file_service.error_reason();
@@ -367,6 +314,7 @@ impl<'s> ExchangeDriver<'s> {
                     continue;
                 }
                 Action::Nginx(service) => {
+                    self.keep_original(exchange);
                     exchange.guard_count += u32::from(service.is_guard);
                     return self.serve_nginx(service, exchange).await;
                 }
@@ -394,6 +342,11 @@ impl<'s> ExchangeDriver<'s> {
                 }
                 Err((response, reason)) => {
                     if reason == ReasonCode::NoHealthyServer {
+                        match Box::pin(self.hold_for_children(exchange)).await {
+                            AfterHold::NotHeld => {}
+                            AfterHold::TryServers => continue,
+                            AfterHold::Stop => return,
+                        }
                         exchange.failure = Some(self.no_healthy_server_error());
                     }
                     return respond_locally(exchange, *response, reason);

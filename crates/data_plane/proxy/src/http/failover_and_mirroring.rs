@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ::exchange::{Body, Exchange, FailureSide, ProxyError, Request, Response, status_text};
+use balance::CoarseInstant;
 use http::{HeaderValue, StatusCode};
 use routing::{Failover, Mirroring, PickContext, Service, ServiceKind};
 use spool::{ReplayOutcome, buffer_for_replay};
@@ -157,6 +158,14 @@ fn unavailable_response() -> (Box<Response>, ReasonCode) {
 }
 
 impl<'s> Interceptor<'s> {
+    /// Returns `true` if a fallback takes the requests that find no server.
+    pub(crate) fn covers_outage(&self, now: CoarseInstant) -> bool {
+        let Kind::Failover { failover, .. } = &self.kind else { return false };
+        let statuses = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
+        statuses.into_iter().any(|status| failover.fallback_statuses.contains(status))
+            && failover.is_fallback_up(now)
+    }
+
     /// Inspects the response. Returns the service to fail over to, if any.
     pub(crate) fn on_response(
         self,

@@ -37,6 +37,15 @@ impl<'a> Downstream<'a> {
         self.settings.map(|settings| &settings.http.forwarded)
     }
 
+    /// Returns what identifies the client to a load balancer: usually its IP address.
+    #[inline]
+    pub(crate) fn balancing_key<'r>(&self, request: &'r Request) -> &'r [u8]
+    where
+        'a: 'r,
+    {
+        request.balancing_key().unwrap_or_else(|| self.connection.peer_ip.as_bytes())
+    }
+
     /// Adds `Alt-Svc` if the response is for a client.
     pub(crate) fn advertise_http3(&self, response: &mut Response) {
         if let (Some(_), Some(settings)) = (self.client, self.settings) {

@@ -21,9 +21,9 @@ use crate::http::admission::{self, AdmissionContext, AdmissionError};
 use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::ClientSide;
 use crate::http::local_responses::{advertise_http3, is_client_disconnected};
-use crate::http::{client_address, exchange_loop, grpc, request_id};
+use crate::http::{client_address, exchange_loop, grpc, hold, request_id, route_request};
 use crate::observe::transfer_stats::TransferStats;
-use crate::observe::{parse_error_reason, set_reason_header};
+use crate::observe::{self, parse_error_reason, set_reason_header};
 use crate::upstream::pool::ConnectionLease;
 use crate::worker::Worker;
 use crate::{overload, visits};
@@ -120,8 +120,18 @@ pub(crate) fn serve<R: Responder>(
             }
         };
         let work = WorkScope(responder.client().timer());
-        exchange_loop::run(client, responder.client(), &mut exchange, &snapshot).await;
+        observe::record_request(
+            &mut exchange.record,
+            &exchange.request,
+            connection,
+            &settings.http,
+        );
+        let held =
+            route_request::run(client, responder.client(), &mut exchange, &snapshot, None).await;
         drop(snapshot);
+        if let Some(terms) = held {
+            Box::pin(hold::route_afresh(client, responder.client(), &mut exchange, terms)).await;
+        }
         reject_success_without_tunnel(responder, &mut exchange);
         if overload::admission::record_response(worker, work.0, &mut exchange) {
             responder.transfer_stats().is_refused.set(true);

@@ -30,7 +30,7 @@ use crate::http::local_responses::route_rejection;
 use crate::http::nginx_host;
 use crate::http::request_origin::Downstream;
 use crate::listener::SiteCheckJob;
-use crate::upstream::attempt::{Attempt, AttemptHistory};
+use crate::upstream::attempt::{Attempt, AttemptHistory, AttemptProgress};
 use crate::upstream::forward::forward;
 use crate::worker::Worker;
 
@@ -303,6 +303,7 @@ impl<'a> CheckWalk<'a> {
             is_pinned: true,
             connections: &pool.unwrap_or_default(),
             history: &AttemptHistory::without_reroutes(),
+            progress: AttemptProgress::default(),
         };
         let mut response = self.with_deadline(forward(&attempt, &mut request)).await??;
         let body = response.body.take();

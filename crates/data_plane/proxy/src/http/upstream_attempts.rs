@@ -4,28 +4,22 @@
 //! another if it is unreachable.
 
 use std::sync::Arc;
-use std::time::Instant;
 
-use ::exchange::{
-    BodyError, ClientConnectionInfo, Exchange, ProxyError, Request, Response, RetryLimit,
-};
+use ::exchange::{BodyError, Exchange, ProxyError, Response, RetryLimit};
 use http::StatusCode;
 use http::header::PROXY_AUTHENTICATE;
-use routing::{
-    InFlightGuard, LoadBalancer, Pick, PickContext, QueueError, Service, SessionRole, UsageGuard,
-    UsageKind,
-};
-use telemetry::{AccessRecord, ReasonCode};
+use routing::{LoadBalancer, QueueError, Service, SessionRole, UsageGuard, UsageKind};
+use telemetry::ReasonCode;
 
 use crate::http::exchange_loop::ExchangeDriver;
+use crate::http::hold::AfterHold;
 use crate::http::local_responses::failure_response;
 use crate::observe::{ServiceCall, UpstreamTimer, spans};
-use crate::upstream::attempt::{Attempt, Reroute};
+use crate::upstream::attempt::{Attempt, AttemptProgress, Reroute};
 use crate::upstream::balancer_feedback::{self, RequestTracker};
-use crate::upstream::concurrency_queue::{Dequeued, queue_failure, wait_for_server};
+use crate::upstream::concurrency_queue::{queue_failure, record_queue_outcome};
 use crate::upstream::connect::removed_server_failure;
 use crate::upstream::forward::forward;
-use crate::upstream::ntlm_pinning;
 use crate::upstream::watched_forward::forward_watched;
 
 impl<'s> ExchangeDriver<'s> {
@@ -61,9 +55,21 @@ impl<'s> ExchangeDriver<'s> {
             let count = earlier.len();
             self.retried_servers.drain(..count);
         }
+        if balancer.pool.has_prefix_cookie() {
+            self.keep_original(exchange);
+        }
+        if !balancer.pool.is_answering()
+            && let Some(outage) = self.outage_to_join(service, &balancer.pool)
+            && Box::pin(self.hold(&outage, service, exchange)).await == AfterHold::Stop
+        {
+            return true;
+        }
         loop {
             let timer = UpstreamTimer::start(&exchange.record, self.downstream.upload_wait());
             let result = self.try_server(service, balancer, exchange).await;
+            if let Some(queued_at) = self.attempts.queued_at.take() {
+                record_queue_outcome(&balancer.pool, queued_at, &result);
+            }
             self.store_result(result, timer, exchange);
             if balancer.denies_accel_redirect {
                 self.deny_accel_redirect(exchange);
@@ -73,14 +79,35 @@ impl<'s> ExchangeDriver<'s> {
                 self.discard_failure(exchange);
             } else if exchange.failure.is_none()
                 // Allocates: only after a failure.
-                || !Box::pin(self.await_connect_retry(balancer, exchange)).await
+                || !Box::pin(self.await_another_round(service, balancer, exchange)).await
             {
+                if let Some(hold) = &mut self.hold {
+                    hold.release = None;
+                }
                 return true;
             }
             self.chain.sticky_cookies.truncate(cookie_count);
             if reroute == Some(Reroute::Parent) {
                 return false;
             }
+        }
+    }
+
+    /// Waits after all servers have failed. Returns `false` if they are not tried again.
+    async fn await_another_round(
+        &mut self,
+        service: &Service,
+        balancer: &LoadBalancer,
+        exchange: &mut Exchange,
+    ) -> bool {
+        match self.hold_after_failure(service, balancer, exchange).await {
+            AfterHold::NotHeld => self.await_connect_retry(balancer, exchange).await,
+            AfterHold::TryServers => {
+                self.discard_failure(exchange);
+                self.attempts.failed.clear();
+                true
+            }
+            AfterHold::Stop => false,
         }
     }
 
@@ -124,7 +151,7 @@ impl<'s> ExchangeDriver<'s> {
 
     /// Logs a failed attempt, and resets the exchange for the next.
     #[cold]
-    fn discard_failure(&mut self, exchange: &mut Exchange) {
+    pub(super) fn discard_failure(&mut self, exchange: &mut Exchange) {
         self.attempts.failed.extend(self.last_server_id);
         self.has_waited = true;
         if let Some(failure) = exchange.failure.take() {
@@ -139,99 +166,8 @@ impl<'s> ExchangeDriver<'s> {
         exchange.response = Response::default();
     }
 
-    /// Returns the servers that have failed this request: since the last retry by a middleware, or
-    /// else before it.
-    #[inline]
-    fn failed_servers(&self) -> &[u64] {
-        if self.attempts.failed.is_empty() { &self.retried_servers } else { &self.attempts.failed }
-    }
-
-    pub(super) fn pick_context<'a>(&self, request: &'a Request) -> PickContext<'a>
-    where
-        's: 'a,
-    {
-        let client_ip = request
-            .balancing_key()
-            .unwrap_or_else(|| self.downstream.connection.peer_ip.as_bytes());
-        PickContext {
-            headers: &request.headers,
-            client_ip,
-            hash_key: None,
-            now: self.worker.clock.coarse_now(),
-        }
-    }
-
-    #[inline]
-    fn pick_server(
-        &self,
-        balancer: &LoadBalancer,
-        request: &Request,
-        reroute: Option<Reroute>,
-    ) -> Option<Pick> {
-        let hash_key = balancer.hash_key.as_ref().map(|key| key.extract(request));
-        let context = PickContext { hash_key, ..self.pick_context(request) };
-        if let Some(Reroute::Server(id)) = reroute
-            && let Some(index) = balancer.servers.iter().position(|it| it.endpoint.id == id)
-            && balancer.servers[index].endpoint.is_available(context.now)
-        {
-            return Some(balancer.pool.assign(index, context));
-        }
-        let failed = self.failed_servers();
-        if !failed.is_empty()
-            && let Some(id) = self.session_server_id
-            && let Some(own) = balancer.pool.pick_by_id(id, context.now)
-        {
-            // As in Traefik, a middleware's retry returns to the server that a cookie names.
-            let returns =
-                !self.attempts.failed.contains(&id) && balancer.find_by_cookie(context).is_some();
-            return if returns {
-                Some(own)
-            } else {
-                balancer.pool.pick_substitute(context, failed)
-            };
-        }
-        ntlm_pinning::pick_server(self.downstream.connection, &balancer.pool, context, failed)
-    }
-
-    /// Acquires a slot on a server with `maxConnections`, and queues if there is none. Also returns
-    /// the version of the service that the pick refers to, if a reload may have changed it.
-    async fn admit(
-        &self,
-        (service, balancer): (&Service, &LoadBalancer),
-        (request, record): (&Request, &mut AccessRecord),
-        connection: &ClientConnectionInfo,
-        reroute: Option<Reroute>,
-    ) -> Result<(Option<Arc<Service>>, Pick, InFlightGuard), ProxyError> {
-        let failed = self.failed_servers();
-        let pick = |balancer: &LoadBalancer| self.pick_server(balancer, request, reroute);
-        // An earlier attempt may have waited through a reload.
-        let immediate = failed.is_empty().then(|| pick(balancer)).flatten().and_then(|pick| {
-            Some(Dequeued {
-                slot: balancer.pool.try_acquire_slot(&pick, failed)?,
-                service: None,
-                pick,
-            })
-        });
-        let Dequeued { service, mut pick, slot: (index, in_flight) } = match immediate {
-            Some(admitted) => admitted,
-            None => {
-                let (queued_at, origin) = (Instant::now(), (&**self.worker, &self.downstream));
-                let may_move = |to: &Service| !self.has_missed_guard(to, (request, connection));
-                let result =
-                    wait_for_server(origin, (&service.name, balancer), failed, pick, may_move)
-                        .await;
-                *record.queue_duration.get_or_insert_default() += queued_at.elapsed();
-                result?
-            }
-        };
-        if index != pick.index {
-            let balancer = service.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
-            pick = balancer.pool.assign(index, self.pick_context(request));
-        }
-        Ok((service, pick, in_flight))
-    }
-
     /// Picks a server and sends it the request. After a failure, the history says where to go next.
+    #[expect(clippy::too_many_lines, reason = "a nested future would cost every request")]
     async fn try_server(
         &mut self,
         service: &Service,
@@ -265,14 +201,17 @@ impl<'s> ExchangeDriver<'s> {
         };
         let (worker, server) = (self.worker, &balancer.servers[pick.index]);
         self.last_server_id = Some(server.endpoint.id);
-        if pick.session == SessionRole::Holder {
-            self.session_server_id = self.last_server_id;
+        match pick.session {
+            SessionRole::Holder => self.session_server_id = self.last_server_id,
+            SessionRole::Trial => server.endpoint.responses.record_trial(worker.clock.coarse_now()),
+            SessionRole::None | SessionRole::Substitute => {}
         }
         // A response that is still streaming afterwards has its own guard.
         let _usage = UsageGuard::new(&*server.endpoint, UsageKind::Request);
         if let Some(visit) = &record.visit {
             visit.publish_server(server.endpoint.id);
         }
+        let cookie_count = self.chain.sticky_cookies.len();
         if let Some(cookie) = pick.set_cookie {
             self.chain.sticky_cookies.push(cookie);
         }
@@ -290,7 +229,10 @@ impl<'s> ExchangeDriver<'s> {
             is_pinned: pick.is_pinned,
             connections: client_pool.as_ref().unwrap_or(&worker.connection_pool),
             history: &self.attempts,
+            progress: AttemptProgress::new(&balancer.pool),
         };
+        self.attempts.has_new_connection.set(false);
+        let was_answering = balancer.pool.is_answering();
         let tracker =
             balancer.pool.needs_feedback().then(|| RequestTracker::begin(&attempt, in_flight));
         let has_prefix = balancer.pool.has_prefix_cookie();
@@ -310,46 +252,39 @@ impl<'s> ExchangeDriver<'s> {
         } else {
             forward(&attempt, request).await
         };
-        if has_prefix && let Ok(response) = &mut result {
-            balancer.add_cookie_prefix(&mut response.headers, pick.index);
+        if balancer_feedback::record_result(&attempt, request, &result)
+            && !balancer.pool.is_answering()
+        {
+            worker.workers.outages.record_answer(&service.name, &balancer.pool, was_answering);
         }
-        spans::end_upstream_span(propagated, record, request, &result);
-        if record.interest.is_some() || result.is_err() {
-            record.route.service = Some(Arc::clone(&service.name));
-            record.route.server = Some(Arc::clone(&server.url));
-        }
-        if matches!(&result, Ok(response) if !response.status.is_server_error()) {
-            server.endpoint.record_response(worker.clock.coarse_now());
-        } else {
-            balancer_feedback::record_failure(&attempt, &result);
-        }
-        if let Some(tracker) = tracker {
+        // The braces move the tracker, which ends its borrow here.
+        if let Some(tracker) = { tracker } {
             result = tracker.finish(result);
         }
         if let Err(failure) = &result {
             attempt.plan_retry(failure, &request.method);
             self.session_server_id
                 .take_if(|id| *id == server.endpoint.id && failure.moves_sticky_client());
-        } else if pick.session == SessionRole::Substitute && self.moves_session(balancer, &result) {
-            let moved = balancer.pool.assign(pick.index, self.pick_context(request));
-            self.chain.sticky_cookies.extend(moved.set_cookie);
-            self.session_server_id = None;
+        }
+        let (mut index, mut role) = (pick.index, pick.session);
+        if let Some(second) = self.attempts.second_response.take() {
+            (index, role, result) = (second.index, SessionRole::None, Ok(second.response));
+            self.last_server_id = Some(balancer.servers[index].endpoint.id);
+            self.chain.sticky_cookies.truncate(cookie_count);
+            self.bind_client(balancer, index, request);
+        }
+        if has_prefix && let Ok(response) = &mut result {
+            balancer.add_cookie_prefix(&mut response.headers, index);
+        }
+        spans::end_upstream_span(propagated, record, request, &result);
+        if record.interest.is_some() || result.is_err() {
+            record.route.service = Some(Arc::clone(&service.name));
+            record.route.server = Some(Arc::clone(&balancer.servers[index].url));
+        }
+        if matches!(role, SessionRole::Substitute | SessionRole::Trial) {
+            self.review_choice(balancer, (index, role), request, &result);
         }
         result
-    }
-
-    /// Returns `true` if a substitute has served a sticky client whose own server fails one request
-    /// after another. A URL that fails everywhere moves nobody.
-    #[cold]
-    fn moves_session(
-        &self,
-        balancer: &LoadBalancer,
-        result: &Result<Response, ProxyError>,
-    ) -> bool {
-        let is_served = result.as_ref().is_ok_and(|response| !response.status.is_server_error());
-        let holder =
-            balancer.servers.iter().find(|it| Some(it.endpoint.id) == self.session_server_id);
-        is_served && holder.is_some_and(|it| it.endpoint.outcomes.is_failing_repeatedly())
     }
 
     /// Stores the upstream response, or an error response for a failure.

@@ -124,8 +124,9 @@ fn begin(timer: &DeadlineTimer, work: Rc<Work>) {
     current_work::replace(Some(work));
 }
 
+/// Returns `true` while memory or file descriptors are short.
 #[inline]
-fn may_be_short(worker: &Worker) -> bool {
+pub(crate) fn may_be_short(worker: &Worker) -> bool {
     worker.workers.overload.has_request_ceilings.load(Relaxed) || net::were_descriptors_short()
 }
 

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use balance::CoarseInstant;
 use balance::reachability::ServerState;
-use exchange::{CgiScript, ProxyError, RetryLimit};
+use exchange::{CgiScript, ProxyError, Request, RetryLimit};
 use http::Method;
-use routing::{Endpoint, LoadBalancer, Reachability, Server, Service};
+use routing::{Endpoint, LoadBalancer, Reachability, ReportedWait, Server, ServerPool, Service};
 use telemetry::ReasonCode;
 
 use crate::http::request_origin::Downstream;
+use crate::upstream::lateness::SecondResponse;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::recovery_probes;
 use crate::worker::Worker;
@@ -30,6 +31,22 @@ pub(crate) struct Attempt<'a> {
     pub(crate) is_pinned: bool,
     pub(crate) connections: &'a Rc<ConnectionPool>,
     pub(crate) history: &'a AttemptHistory<'a>,
+    pub(crate) progress: AttemptProgress,
+}
+
+/// What the wait for a response head has found out.
+#[derive(Default)]
+pub(crate) struct AttemptProgress {
+    /// Whether the attempt counts toward avoiding its server. A site check does not.
+    pub(crate) is_judged: bool,
+    pub(crate) wait: Cell<ReportedWait>,
+}
+
+impl AttemptProgress {
+    #[inline]
+    pub(crate) fn new(pool: &ServerPool) -> Self {
+        Self { is_judged: pool.needs_response_events(), ..Self::default() }
+    }
 }
 
 /// What the attempts of one request know of each other.
@@ -46,12 +63,28 @@ pub(crate) struct AttemptHistory<'s> {
     pub(crate) is_safe: bool,
     /// Set by an attempt that gives way to another.
     pub(crate) reroute: Cell<Option<Reroute>>,
+    /// Whether the request was sent again because its server is avoided.
+    pub(crate) has_second_copy: Cell<bool>,
+    /// Set if the last attempt has given up, because another server has responded to a second copy.
+    pub(crate) second_response: Cell<Option<Box<SecondResponse>>>,
+    /// Whether the last attempt has opened its connection.
+    pub(crate) has_new_connection: Cell<bool>,
+    /// When the last attempt began to wait for a slot, if it had to.
+    pub(crate) queued_at: Cell<Option<CoarseInstant>>,
 }
 
 impl AttemptHistory<'_> {
     /// Returns `true` if the request may be resent while its first copy may still arrive.
     pub(crate) fn may_duplicate(&self) -> bool {
         self.may_resend && self.is_safe
+    }
+
+    /// Returns `true` if the request may be sent once more, although a server has received it.
+    pub(crate) fn allows_second_copy(&self, request: &Request) -> bool {
+        self.may_duplicate()
+            && !self.has_second_copy.get()
+            && request.upgrade().is_none()
+            && !request.uses_connection_auth
     }
 
     /// Returns a history that has used up its reroutes, so that the request stays with its server.

@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use balance::avoidance::{EpisodeNotice, ResponseEvent};
 use balance::{CoarseInstant, DrainPhase};
-use exchange::{Body, BodyError, BodyFrame, BodyStream, ProxyError, Response};
+use exchange::{Body, BodyError, BodyFrame, BodyStream, ProxyError, Request, Response};
 use routing::{Ejection, FailureStage, InFlightGuard, ServerPool};
 use telemetry::{ReasonCode, redact_url};
 
@@ -22,9 +23,69 @@ use crate::upstream::recovery_probes;
 /// Added to the response time of a failed request.
 const FAILURE_LATENCY_PENALTY: Duration = Duration::from_secs(1);
 
+/// Records the result of an attempt. Returns `true` if the server has served the request.
+#[inline(always)]
+pub(crate) fn record_result(
+    attempt: &Attempt<'_>,
+    request: &Request,
+    result: &Result<Response, ProxyError>,
+) -> bool {
+    let Attempt { server, progress, .. } = attempt;
+    if !matches!(result, Ok(response) if !response.status.is_server_error()) {
+        record_failure(attempt, result);
+        record_miss(attempt, request, result);
+        return false;
+    }
+    let now = attempt.worker.clock.coarse_now();
+    server.endpoint.record_response(now);
+    let wait = progress.wait.get();
+    if progress.is_judged
+        && (wait.sent_at.is_some() || server.endpoint.responses.wants_fast_response(now))
+    {
+        record_event(attempt, request, wait.served(now));
+    }
+    true
+}
+
+/// Reports a failure of a request that the server has received. Reachability covers the others.
+#[cold]
+fn record_miss(attempt: &Attempt<'_>, request: &Request, result: &Result<Response, ProxyError>) {
+    let is_late = attempt.progress.wait.get().is_late;
+    let event = match result {
+        _ if !attempt.progress.is_judged => return,
+        Ok(_) => ResponseEvent::Failed { is_late, has_response: true },
+        Err(failure) if !failure.request_was_sent || !attempt.blames_server(failure) => return,
+        Err(failure) if failure.is_dropped() => ResponseEvent::Dropped { is_late },
+        Err(_) => ResponseEvent::Failed { is_late, has_response: false },
+    };
+    record_event(attempt, request, event);
+}
+
+#[inline(never)]
+fn record_event(attempt: &Attempt<'_>, request: &Request, event: ResponseEvent) {
+    let (pool, now) = (&attempt.balancer.pool, attempt.worker.clock.coarse_now());
+    let client = attempt.downstream.balancing_key(request);
+    if let Some(notice) = pool.record_event(attempt.index, event, client, now) {
+        log_episode(attempt, notice);
+    }
+}
+
+/// Logs that a server has been avoided for long, or no longer is.
+#[cold]
+pub(crate) fn log_episode(attempt: &Attempt<'_>, notice: EpisodeNotice) {
+    let service = attempt.balancer.pool.service_name();
+    let server = &*redact_url(&attempt.server.url);
+    match notice {
+        EpisodeNotice::Lasting(cause) => {
+            tracing::warn!(service, server, "server is avoided: {}", cause.as_str());
+        }
+        EpisodeNotice::Recovered => tracing::info!(service, server, "server is no longer avoided"),
+    }
+}
+
 /// Records a server failure. An unreachable server is deprioritized.
 #[cold]
-pub(crate) fn record_failure(attempt: &Attempt<'_>, result: &Result<Response, ProxyError>) {
+fn record_failure(attempt: &Attempt<'_>, result: &Result<Response, ProxyError>) {
     let (clock, endpoint) = (&attempt.worker.clock, &attempt.server.endpoint);
     let now = clock.to_wall_time(clock.now());
     match result {
@@ -170,14 +231,14 @@ pub(crate) fn record_outcome(
         return;
     }
     let Some(ejection) = pool.record_outcome(index, is_success, now) else { return };
-    let server = &*redact_url(pool.server_name(index));
+    let (service, server) = (pool.service_name(), &*redact_url(pool.server_name(index)));
     match ejection {
         Ejection::PassiveCheck => {
             pool.endpoint(index).last_failures.record_outage("passive health check failed");
-            tracing::warn!(server, "server is down: passive health check failed");
+            tracing::warn!(service, server, "server is down: passive health check failed");
         }
         Ejection::ErrorRate { errors, requests } => {
-            tracing::warn!(server, errors, requests, "server is ejected: too many errors");
+            tracing::warn!(service, server, errors, requests, "server is ejected: too many errors");
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Queues requests while all servers are at their concurrency limit.
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use exchange::ProxyError;
-use routing::{InFlightGuard, LoadBalancer, Pick, QueueError, Service};
+use balance::CoarseInstant;
+use exchange::{ProxyError, Response};
+use routing::{InFlightGuard, LoadBalancer, Pick, QueueError, ServerPool, Service};
 use telemetry::ReasonCode;
 
 use crate::http::exchange_client::ClientSide;
@@ -48,6 +50,23 @@ pub(crate) async fn wait_for_server(
     Ok(Dequeued { service, pick, slot })
 }
 
+/// Records whether the client of a request that had to queue has waited for its response.
+#[cold]
+pub(crate) fn record_queue_outcome(
+    pool: &ServerPool,
+    queued_at: CoarseInstant,
+    result: &Result<Response, ProxyError>,
+) {
+    match result {
+        Ok(_) => pool.abandonment().record_served(),
+        Err(failure) if failure.reason == ReasonCode::ClientGone => {
+            let now = CoarseInstant::from_instant(Instant::now());
+            pool.abandonment().record_abandoned(now.duration_since(queued_at), now);
+        }
+        Err(_) => {}
+    }
+}
+
 /// Returns the failure of a request or connection that got no server.
 #[cold]
 pub(crate) fn queue_failure(error: QueueError, service: &str) -> ProxyError {
@@ -57,6 +76,8 @@ pub(crate) fn queue_failure(error: QueueError, service: &str) -> ProxyError {
             failure(ReasonCode::ServersBusy).with_detail("the queue is at maxQueueLength")
         }
         QueueError::TimedOut => failure(ReasonCode::ServersBusy),
+        QueueError::Overtaken => failure(ReasonCode::ServersBusy)
+            .with_detail("most clients leave the queue, so newer requests go first"),
         QueueError::ClientGone => failure(ReasonCode::ClientGone),
         QueueError::NoHealthyServer => failure(ReasonCode::NoHealthyServer)
             .with_detail(format_args!("{SERVICE_PREFIX}{service}")),

@@ -22,6 +22,7 @@ mod http1;
 pub(crate) mod http2;
 mod idle_expiry;
 pub(crate) mod idle_list;
+pub(crate) mod lateness;
 pub(crate) mod loop_detection;
 pub(crate) mod non_multiplexed;
 pub(crate) mod ntlm_pinning;

@@ -8,12 +8,13 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::time::Instant;
 
+use balance::CoarseInstant;
 use exchange::Request;
 use exchange::header_names::X_FORWARDED_FOR;
 use foldhash::HashMap;
 use header_list::HeaderList;
 use http::header::{AUTHORIZATION, HeaderValue, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
-use routing::{HttpServersTransport, Pick, PickContext, Server, ServerPool};
+use routing::{HttpServersTransport, Pick, Server, ServerPool};
 
 use crate::upstream::idle_expiry::{IdleExpiry, NextSweep};
 use crate::upstream::non_multiplexed::connection::Connection;
@@ -166,29 +167,23 @@ pub(crate) fn is_pinned_to(client: &exchange::ClientConnectionInfo, server: &Ser
 
 /// Picks a server for a client, preferring one that it has a pinned connection to.
 #[inline]
-pub(crate) fn pick_server(
+pub(crate) fn pinned_server(
     client: &exchange::ClientConnectionInfo,
     pool: &ServerPool,
-    context: PickContext<'_>,
-    failed: &[u64],
+    now: CoarseInstant,
 ) -> Option<Pick> {
-    match client.pinned_upstreams.get() {
-        None => pool.pick(context, failed),
-        Some(_) => pick_pinned(client, pool, context, failed),
-    }
+    client.pinned_upstreams.get()?;
+    pick_pinned(client, pool, now)
 }
 
 #[cold]
 fn pick_pinned(
     client: &exchange::ClientConnectionInfo,
     pool: &ServerPool,
-    context: PickContext<'_>,
-    failed: &[u64],
+    now: CoarseInstant,
 ) -> Option<Pick> {
-    let servers =
-        PinnedConnections::for_client(client).map(|it| it.server_ids()).unwrap_or_default();
-    let pinned = servers.into_iter().find_map(|server| pool.pick_by_id(server, context.now));
-    pinned.or_else(|| pool.pick(context, failed))
+    let servers = PinnedConnections::for_client(client)?.server_ids();
+    servers.into_iter().find_map(|server| pool.pick_by_id(server, now))
 }
 
 /// Returns `true` if a request has connection-based credentials. Only an authentication server gets

@@ -14,15 +14,16 @@ use balance::CoarseInstant;
 use balance::reachability::{
     DeliveryCheck, DeliveryWatch, ServerEvent, ServerState, WaitingRequest,
 };
-use exchange::ProxyError;
+use exchange::{ProxyError, Request};
 use telemetry::ReasonCode;
 
 use crate::coarse_clock::DeadlineTimer;
 use crate::net::{KeepAliveGuard, KeepAlivePace, Socket};
 use crate::upstream::attempt::{Attempt, Reroute};
+use crate::upstream::lateness::LatenessWatch;
 use crate::upstream::recovery_probes;
 
-const FIRST_CHECK: Duration = Duration::from_millis(100);
+const FIRST_CHECK: Duration = routing::ReportedWait::FIRST_CHECK;
 
 /// The connection that a request was sent on.
 pub(super) trait SentOn {
@@ -39,6 +40,7 @@ pub(super) trait SentOn {
 /// The timer of one request.
 pub(super) struct ResponseTimer<'a> {
     attempt: &'a Attempt<'a>,
+    request: &'a Request,
     timer: &'a DeadlineTimer,
     connection: &'a dyn SentOn,
     /// When the kernel had the whole request.
@@ -50,17 +52,28 @@ pub(super) struct ResponseTimer<'a> {
     watch: DeliveryWatch,
     /// Probes a suspect host while the request waits for its response.
     fast_keep_alive: Option<KeepAliveGuard>,
+    /// Set from the first check on.
+    checks: Option<Box<Checks<'a>>>,
+}
+
+/// When a slow request next checks its delivery and its lateness, if at all.
+struct Checks<'a> {
+    delivery_at: Option<Instant>,
+    lateness_at: Option<Instant>,
+    lateness: LatenessWatch<'a>,
 }
 
 impl<'a> ResponseTimer<'a> {
     #[inline]
     pub(super) fn new(
         attempt: &'a Attempt<'a>,
+        request: &'a Request,
         timer: &'a DeadlineTimer,
         connection: &'a dyn SentOn,
     ) -> Self {
         Self {
             attempt,
+            request,
             timer,
             connection,
             sent_at: None,
@@ -68,6 +81,7 @@ impl<'a> ResponseTimer<'a> {
             is_waiting_for_client: false,
             watch: DeliveryWatch::default(),
             fast_keep_alive: None,
+            checks: None,
         }
     }
 
@@ -107,7 +121,10 @@ impl<'a> ResponseTimer<'a> {
                 return Poll::Ready(failure);
             }
         }
-        Poll::Pending
+        let Some(checks) = &mut self.checks else { return Poll::Pending };
+        // For the first server, a client that another has served is one that has left.
+        let served = checks.lateness.poll_second_copy(context);
+        served.map(|()| ProxyError::after_sending(ReasonCode::ClientGone))
     }
 
     #[inline(never)]
@@ -147,8 +164,22 @@ impl<'a> ResponseTimer<'a> {
         if self.timer.is_aborted() || deadline.is_some_and(|deadline| deadline <= now) {
             return Err(ProxyError::after_sending(ReasonCode::ResponseHeaderTimeout));
         }
-        let interval = self.check_delivery(Some(now - sent_at))?;
-        self.timer.set(interval.map(|interval| now + interval).into_iter().chain(deadline).min());
+        let mut checks = self.checks.take().unwrap_or_else(|| {
+            Box::new(Checks {
+                delivery_at: Some(now),
+                lateness_at: self.attempt.progress.is_judged.then_some(now),
+                lateness: LatenessWatch::new(self.attempt, self.request),
+            })
+        });
+        if checks.delivery_at.is_some_and(|due| due <= now) {
+            checks.delivery_at = self.check_delivery(Some(now - sent_at))?.map(|it| now + it);
+        }
+        if checks.lateness_at.is_some_and(|due| due <= now) {
+            checks.lateness_at = checks.lateness.check(sent_at, now).map(|it| now + it);
+        }
+        self.timer
+            .set([checks.delivery_at, checks.lateness_at, deadline].into_iter().flatten().min());
+        self.checks = Some(checks);
         Ok(())
     }
 

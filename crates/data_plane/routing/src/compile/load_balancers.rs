@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use balance::HealthState;
 use config::dynamic::{ServersLoadBalancer, StickyCookie};
@@ -18,6 +19,8 @@ use crate::{
     Endpoint, ForwardProxy, HashKey, HealthCheck, HttpServersTransport, LoadBalancer, Server,
     ServerPool, ServerUrlScheme, Service, ServiceKind, qualify,
 };
+
+const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<'a> ServiceBuilder<'a> {
     pub(super) fn resolve_transport(
@@ -251,6 +254,8 @@ fn pool_settings(settings: &ServersLoadBalancer) -> Result<PoolSettings<'_>, Com
         queue_timeout: settings.queue_timeout.as_std(),
         queue_length_max: settings.max_queue_length,
         connect_retries: settings.connect_retries,
+        allows_avoidance: !settings.disable_avoidance,
+        hold_timeout: settings.hold_timeout.map_or(HOLD_TIMEOUT, config::Duration::as_std),
         passive_check: settings.passive_health_check.as_ref(),
         outlier_detection: settings.outlier_detection.as_ref(),
         retry_budget: settings.retry_budget.as_ref(),

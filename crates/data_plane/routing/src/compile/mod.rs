@@ -57,7 +57,7 @@ pub use self::composite_services::reports_health;
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
 pub use self::layer4::default_tcp_priority;
-pub use self::protection::MergedObjects;
+pub use self::protection::{MergedObjects, provider_kind};
 pub use self::route_settings::has_generated_name;
 pub use self::runtime_status::{
     CompiledLayer4Service, CompiledService, ExposedMiddlewareState, Layer4ObjectInfo,

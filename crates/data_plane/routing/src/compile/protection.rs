@@ -86,7 +86,7 @@ fn is_declared(service: &str) -> bool {
 }
 
 /// A provider's name may end with a host or a namespace, as in `docker-edge`.
-fn provider_kind(name: &str) -> &str {
+pub fn provider_kind(name: &str) -> &str {
     provider_of(name).split('-').next().unwrap_or_default()
 }
 

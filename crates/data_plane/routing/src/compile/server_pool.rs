@@ -28,6 +28,9 @@ pub(super) struct PoolSettings<'a> {
     pub(super) queue_timeout: Duration,
     pub(super) queue_length_max: u32,
     pub(super) connect_retries: u32,
+    /// Whether the pool may avoid failing servers, unless its other settings rule that out.
+    pub(super) allows_avoidance: bool,
+    pub(super) hold_timeout: Duration,
     pub(super) passive_check: Option<&'a PassiveServerHealthCheck>,
     pub(super) outlier_detection: Option<&'a OutlierDetection>,
     pub(super) retry_budget: Option<&'a config::dynamic::RetryBudget>,
@@ -77,6 +80,8 @@ pub(super) fn build(
         old_members.map(|(index, it)| (it.endpoint.id, index)).collect();
     let find_old =
         |member: &MemberSettings| previous.zip(old_indexes.get(&member.endpoint.id).copied());
+    let avoids_failing_servers = avoids_failing_servers(&settings, &members);
+    let is_sticky = settings.cookie.is_some() || settings.stick_table.is_some();
     let tiers = assign_tiers(&members, settings.uses_all_backups);
     let primaries = settings.closes_on_failback.then(|| {
         let primaries =
@@ -103,6 +108,9 @@ pub(super) fn build(
         }
         if settings.outlier_detection.is_none() {
             endpoint.health.end_ejection();
+        }
+        if !avoids_failing_servers && previous.is_some_and(|it| it.policy.avoids_failing_servers) {
+            endpoint.responses.reset();
         }
     }
     let passive_check = settings.passive_check.map(|check| {
@@ -143,6 +151,10 @@ pub(super) fn build(
             .unwrap_or(QUEUE_TIMEOUT),
         queue_length_max: settings.queue_length_max as usize,
         connect_retries: settings.connect_retries,
+        avoids_failing_servers,
+        needs_response_events: avoids_failing_servers || is_sticky && members.len() > 1,
+        hold_timeout: settings.hold_timeout,
+        is_answering: old.map_or_else(Arc::default, |old| Arc::clone(&old.is_answering)),
         health_checks: PoolHealthChecks::new(
             members.iter().filter_map(|it| Some((it.endpoint.id, it.check.clone()?))),
         ),
@@ -159,6 +171,15 @@ pub(super) fn build(
     let members = members.into_iter().zip(tiers);
     let members = members.map(|(member, tier)| member.into_member(tier, preferred_zone));
     ServerPool::new(policy, members.collect(), previous)
+}
+
+/// Returns `true` if the pool has a choice of servers, and the operator has no other rule for them.
+fn avoids_failing_servers(settings: &PoolSettings<'_>, members: &[MemberSettings]) -> bool {
+    use BalancerStrategy::{First, Hrw, Source};
+
+    let fixes_every_choice = matches!(settings.strategy, Some(First | Hrw | Source));
+    let has_own_rule = settings.passive_check.is_some() || settings.outlier_detection.is_some();
+    settings.allows_avoidance && members.len() > 1 && !fixes_every_choice && !has_own_rule
 }
 
 /// Returns a server's zone, or `None` if it is blank.

@@ -31,6 +31,7 @@ pub(super) fn build() -> Box<IndexedRouter> {
         observability: Default::default(),
         timeouts: None,
         sampler: Arc::default(),
+        next_copy_at: Default::default(),
         load: Default::default(),
     };
     Box::new(IndexedRouter {

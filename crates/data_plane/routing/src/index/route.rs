@@ -1,5 +1,6 @@
 //! A compiled HTTP router. It is an entry of an index, and may have an index of child routers.
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use exchange::Stage;
@@ -39,6 +40,8 @@ pub struct Route {
     /// The router's own timeouts. No parent or child router has any then.
     pub timeouts: Option<Box<RouterTimeouts>>,
     pub sampler: Arc<VisitSampler>,
+    /// Paces the copies of requests that are made in case they must be routed again.
+    pub next_copy_at: AtomicU64,
     /// Set by the first client.
     pub load: OnceLock<Arc<telemetry::saturation::ServiceLoad>>,
 }

@@ -25,6 +25,7 @@ pub(super) fn entry(name: &str, rule: &str, priority: Option<i64>) -> IndexedRou
             has_later_cache: false,
             has_gateway_listener: false,
             sampler: Arc::default(),
+            next_copy_at: Default::default(),
             load: Default::default(),
             cert_resolver: None,
             denied_characters: DeniedEncodedPathCharacters::default(),

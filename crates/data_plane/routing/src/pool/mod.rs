@@ -3,9 +3,11 @@
 //! A pool belongs to one version of a service. Its live state outlasts it: a reload passes the
 //! endpoints, the rotation, the queue, the stick table and the retry budget on to the next version.
 
+mod avoidance;
 mod feedback;
 mod former_names;
 mod queue;
+mod restart;
 mod selection;
 mod status;
 #[cfg(test)]
@@ -13,6 +15,7 @@ mod tests;
 mod zones;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::{ArcSwap, Guard};
@@ -21,9 +24,10 @@ use config::dynamic::{OutlierDetection, StickyCookie};
 use config::keyword_enums::BalancerStrategy;
 use exchange::ProxyError;
 
+pub use self::avoidance::{ReportedWait, WaitCheck};
 pub use self::feedback::{Ejection, PassiveHealthCheck, RetryBudget};
 pub use self::queue::QueueError;
-pub use self::selection::{Pick, PickContext, Reachability, SessionRole};
+pub use self::selection::{Pick, PickContext, Reachability, SessionRole, TrialRequest};
 pub use self::status::{MemberStatus, PickPreview, PickReason};
 use crate::shared_counts::ReplicatedStickTable;
 use crate::wait_list::Queue;
@@ -90,6 +94,10 @@ pub(crate) struct PoolPolicy {
     /// 0 for no limit.
     pub(crate) queue_length_max: usize,
     pub(crate) connect_retries: u32,
+    pub(crate) avoids_failing_servers: bool,
+    pub(crate) needs_response_events: bool,
+    pub(crate) hold_timeout: Duration,
+    pub(crate) is_answering: Arc<AtomicBool>,
     pub(crate) passive_check: Option<PassiveHealthCheck>,
     pub(crate) health_checks: PoolHealthChecks,
     pub(crate) outlier_detection: Option<OutlierDetection>,
@@ -129,6 +137,11 @@ impl ServerPool {
             is_remote: false,
         };
         Self::new(PoolPolicy::default(), endpoints.into_iter().map(member).collect(), None)
+    }
+
+    /// Returns the qualified name of the pool's service.
+    pub fn service_name(&self) -> &str {
+        &self.policy.service
     }
 
     /// Returns a server's endpoint.

@@ -3,23 +3,24 @@
 #[cfg(test)]
 mod tests;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use balance::CoarseInstant;
+use balance::{Abandonment, CoarseInstant};
 use tokio::time::timeout;
 
 use super::{Pick, ServerPool};
 use crate::InFlightGuard;
-use crate::wait_list::WaitList;
+use crate::wait_list::{ServingOrder, Ticket, WaitList};
 
 /// Why a queued request got no server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueueError {
     Full,
     TimedOut,
+    /// Newer requests go first, and this one's client would leave before its turn.
+    Overtaken,
     NoHealthyServer,
     ClientGone,
 }
@@ -39,6 +40,18 @@ impl ServerPool {
     /// Returns the number of queued requests or connections.
     pub fn queue_length(&self) -> usize {
         self.policy.queue.length.load(Ordering::Relaxed)
+    }
+
+    /// Returns the record of queued requests that their clients have abandoned. Only HTTP keeps it.
+    pub fn abandonment(&self) -> &Abandonment {
+        &self.policy.queue.abandonment
+    }
+
+    /// Keeps the slot of a request that is about to end, if its server has a limit.
+    pub fn inherit_slot(&self, index: usize) -> Option<InFlightGuard> {
+        let endpoint = self.endpoint(index);
+        let has_limit = endpoint.in_flight_limit.load(Ordering::Relaxed) > 0;
+        has_limit.then(|| InFlightGuard::inherit(endpoint, &self.policy.queue))
     }
 
     /// Acquires a slot on the picked server or an equivalent one, unless that overtakes a queued
@@ -65,19 +78,19 @@ impl ServerPool {
         if (1..=ahead).contains(&self.policy.queue_length_max) {
             return Err(QueueError::Full);
         }
+        let (ticket, queued_at) = (Ticket::draw(), Instant::now());
+        let abandonment = &self.policy.queue.abandonment;
         let waiting = async {
             loop {
                 let owner = Arc::clone(&pool);
                 let list = owner.wait_list(&picked);
                 // A slot may have been freed before this request joined the list.
                 let mut may_acquire = pool.is_first_in_line(&picked);
-                let _waiting = CountGuard::new(&list.waiter_count);
-                let (mut head, mut advancing) =
-                    (list.head.try_acquire().ok(), pin!(list.head.acquire()));
-                let (mut is_notified, mut has_waited) = (false, false);
+                let waiter = list.join(ticket);
+                let (mut has_turn, mut has_waited) = (false, false);
                 loop {
-                    if may_acquire && let Some(slot) = pool.take_slot(&picked, failed, is_notified)
-                    {
+                    if may_acquire && let Some(slot) = pool.take_slot(&picked, failed, has_turn) {
+                        drop(waiter);
                         // More than one slot may be free.
                         if pool.endpoint(slot.0).has_capacity() {
                             slot.1.notify_free_slot();
@@ -89,17 +102,20 @@ impl ServerPool {
                     if has_waited && !std::ptr::eq(pool.wait_list(&picked), list) {
                         break;
                     }
-                    let turn = async {
-                        if head.is_none() {
-                            head = advancing.as_mut().await.ok();
-                        }
-                        list.slot_freed.notified().await;
-                    };
-                    is_notified = timeout(POLL_INTERVAL, turn).await.is_ok();
-                    (has_waited, may_acquire) = (true, head.is_some());
+                    let now = CoarseInstant::from_instant(Instant::now());
+                    // The oldest request stays, and shows whether clients still give up.
+                    if abandonment.is_hopeless(queued_at.elapsed(), now) && !waiter.is_oldest() {
+                        return Err(QueueError::Overtaken);
+                    }
+                    waiter.set_order(match abandonment.serves_newest_first(now) {
+                        true => ServingOrder::NewestFirst,
+                        false => ServingOrder::OldestFirst,
+                    });
+                    has_turn = timeout(POLL_INTERVAL, waiter.take_turn()).await.is_ok();
+                    (has_waited, may_acquire) = (true, has_turn || waiter.is_next());
                     (pool, picked) = pick().inspect_err(|_| {
-                        if is_notified {
-                            list.slot_freed.notify_one();
+                        if has_turn {
+                            list.offer_turn();
                         }
                     })?;
                 }
@@ -121,12 +137,12 @@ impl ServerPool {
     }
 
     /// Acquires a slot on the picked server, or on one of the same rank, in its zone if possible.
-    /// `is_notified` means that it is this request's turn.
-    fn take_slot(&self, pick: &Pick, failed: &[u64], is_notified: bool) -> Option<Slot> {
+    /// An avoided server that still responds takes what the others have no room for.
+    fn take_slot(&self, pick: &Pick, failed: &[u64], has_turn: bool) -> Option<Slot> {
         let acquire = |index: usize| {
             let endpoint = self.endpoint(index);
             // Requests pinned to a server take precedence there.
-            let is_allowed = pick.is_pinned || is_notified || endpoint.pinned_waiters.is_empty();
+            let is_allowed = pick.is_pinned || has_turn || endpoint.pinned_waiters.is_empty();
             let slot = is_allowed.then(|| InFlightGuard::try_acquire(endpoint, &self.policy.queue));
             Some((index, slot??))
         };
@@ -136,6 +152,10 @@ impl ServerPool {
             let is_equivalent = |index: &usize| self.rank(*index, now, failed) == Some(own);
             let is_beside = |index: &usize| self.is_remote(*index) == self.is_remote(pick.index);
             let is_across = |index: &usize| !is_beside(index) && is_equivalent(index);
+            let takes_overflow = |index: &usize| {
+                self.rank(*index, now, failed).is_some_and(|it| it.differs_only_in_avoidance(own))
+                    && !self.endpoint(*index).responses.is_unresponsive(now)
+            };
             self.indexes()
                 .filter(is_beside)
                 .filter(is_equivalent)
@@ -143,6 +163,7 @@ impl ServerPool {
                 .or_else(|| acquire(self.pick_spillover(now, is_across)?))
                 // Another worker may have taken that slot.
                 .or_else(|| self.indexes().filter(is_across).find_map(acquire))
+                .or_else(|| self.indexes().filter(takes_overflow).find_map(acquire))
         })
     }
 }

@@ -40,6 +40,8 @@ pub enum SessionRole {
     Holder,
     /// It takes one request that the holder has failed.
     Substitute,
+    /// It is avoided, and gets this request as a trial. Only a success may bind the client to it.
+    Trial,
 }
 
 /// Whether a new client of a service would reach a server, from best to worst.
@@ -66,6 +68,24 @@ pub(super) struct Rank {
     tier: u32,
     is_unverified: bool,
     is_suspect: bool,
+    /// It fails or stalls far more often than its peers.
+    is_avoided: bool,
+}
+
+impl Rank {
+    pub(super) fn differs_only_in_avoidance(self, other: Self) -> bool {
+        Self { is_avoided: other.is_avoided, ..self } == other && self != other
+    }
+}
+
+/// The requests that may go to an avoided server as a trial.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum TrialRequest {
+    /// It can be sent again if the trial fails.
+    Safe,
+    Write,
+    /// It has failed elsewhere, or the pick is only a preview.
+    Unsuitable,
 }
 
 /// After this many failed attempts, a request skips the unreachable servers.
@@ -74,7 +94,19 @@ const LAST_RESORT_ATTEMPTS_MAX: usize = 3;
 impl ServerPool {
     /// Picks the client's own server if it is usable, and otherwise the strategy's next. Returns
     /// `None` if all are down. `failed` has the endpoint IDs of the request's failed attempts.
+    #[inline]
     pub fn pick(&self, context: PickContext<'_>, failed: &[u64]) -> Option<Pick> {
+        self.pick_with_trial(context, failed, TrialRequest::Unsuitable)
+    }
+
+    /// Like [`Self::pick`], but an avoided server keeps its turn if its next trial is due. So trials
+    /// never give it more than its share.
+    pub fn pick_with_trial(
+        &self,
+        context: PickContext<'_>,
+        failed: &[u64],
+        trial: TrialRequest,
+    ) -> Option<Pick> {
         let (state, now) = (self.state(), context.now);
         if (state.sticky.is_some() || self.policy.stick_table.is_some())
             && let Some(pick) = self.pick_by_affinity(&state, context, failed)
@@ -84,7 +116,8 @@ impl ServerPool {
         let key = context.hash_key.unwrap_or(context.client_ip);
         let is_pinned = state.strategy.hash_for(key).is_some();
         let is_usable = |index: usize| {
-            let is_usable = self.members[index].has_best_rank(now);
+            let is_usable =
+                self.members[index].has_best_rank(now) && !self.passes_over(index, trial, now);
             if !is_usable {
                 self.endpoint(index).health.reachability.record_demand(now);
             }
@@ -94,16 +127,30 @@ impl ServerPool {
             true => None,
             false => state.strategy.pick(key, &Candidates { pool: self, now, is_usable }),
         };
-        let index = unranked.or_else(|| self.pick_by_rank(&state, key, now, failed))?;
+        let index = unranked.or_else(|| self.pick_by_rank(&state, key, now, failed, trial))?;
+        let is_avoided = self.endpoint(index).responses.is_avoided(now);
+        if is_avoided && !is_pinned && !self.passes_over(index, trial, now) {
+            return Some(Pick { index, is_pinned, session: SessionRole::Trial, set_cookie: None });
+        }
         let set_cookie = self.bind_client(&state, index, context);
         Some(Pick { index, is_pinned, session: SessionRole::None, set_cookie })
+    }
+
+    /// Returns `true` if a server is avoided, and this request is not its trial.
+    #[inline]
+    fn passes_over(&self, index: usize, trial: TrialRequest, now: CoarseInstant) -> bool {
+        let responses = &self.endpoint(index).responses;
+        responses.is_avoided(now)
+            && (trial == TrialRequest::Unsuitable
+                || !responses.is_trial_due(trial == TrialRequest::Safe, now))
     }
 
     /// Picks a server for one request of a sticky client, whose session stays where it is.
     #[cold]
     pub fn pick_substitute(&self, context: PickContext<'_>, failed: &[u64]) -> Option<Pick> {
         let key = context.hash_key.unwrap_or(context.client_ip);
-        let index = self.pick_by_rank(&self.state(), key, context.now, failed)?;
+        let index =
+            self.pick_by_rank(&self.state(), key, context.now, failed, TrialRequest::Unsuitable)?;
         // Unless it is pinned, a queue or a race could assign the client to a third server.
         Some(Pick { index, is_pinned: true, session: SessionRole::Substitute, set_cookie: None })
     }
@@ -116,6 +163,9 @@ impl ServerPool {
         failed: &[u64],
     ) -> Option<Pick> {
         if let Some((sticky, found)) = self.affinity_by_cookie(state, context, failed) {
+            if let Some(pick) = self.leave_dropping_server(state, found.index, context) {
+                return Some(pick);
+            }
             self.endpoint(found.index).record_sticky_client(context.client_ip, context.now);
             let set_cookie =
                 found.has_legacy_format.then(|| sticky.cookie(found.index, context.now));
@@ -127,8 +177,29 @@ impl ServerPool {
             });
         }
         let index = self.affinity_by_table(context, failed)?;
+        if let Some(pick) = self.leave_dropping_server(state, index, context) {
+            return Some(pick);
+        }
         let set_cookie = self.bind_client(state, index, context);
         Some(Pick { index, is_pinned: true, session: SessionRole::Holder, set_cookie })
+    }
+
+    /// Moves a sticky client whose server keeps dropping requests, if a peer can take it.
+    #[inline]
+    fn leave_dropping_server(
+        &self,
+        state: &BalancerState,
+        own: usize,
+        context: PickContext<'_>,
+    ) -> Option<Pick> {
+        if !self.endpoint(own).responses.drops_requests_of(context.client_ip, context.now) {
+            return None;
+        }
+        let index = self.pick_peer(own, context.now, |peer| {
+            !peer.responses.drops_requests_of(context.client_ip, context.now)
+        })?;
+        let set_cookie = self.bind_client(state, index, context);
+        Some(Pick { index, is_pinned: true, session: SessionRole::None, set_cookie })
     }
 
     /// Returns the server in the client's cookie, if the client stays there.
@@ -167,12 +238,17 @@ impl ServerPool {
         key: &[u8],
         now: CoarseInstant,
         failed: &[u64],
+        trial: TrialRequest,
     ) -> Option<usize> {
         let is_pinned = state.strategy.hash_for(key).is_some();
         let leaves_zone = self.has_failed_locally(failed);
         let rank = |index: usize| {
             let rank = self.rank(index, now, failed)?;
-            let rank = Rank { is_suspect: rank.is_suspect && !is_pinned, ..rank };
+            let rank = Rank {
+                is_suspect: rank.is_suspect && !is_pinned,
+                is_avoided: self.passes_over(index, trial, now) && !is_pinned,
+                ..rank
+            };
             // The zone only breaks ties.
             Some((rank, self.is_remote(index) != leaves_zone))
         };
@@ -202,6 +278,7 @@ impl ServerPool {
             // Neither a lost packet nor the order of first checks may select a second writer.
             is_unverified: health.is_unverified() && !self.is_ordered(),
             is_suspect: state != ServerState::Reachable && !self.is_ordered(),
+            is_avoided: endpoint.responses.is_avoided(now),
         })
     }
 

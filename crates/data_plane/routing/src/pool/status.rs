@@ -8,7 +8,7 @@ use balance::CoarseInstant;
 use config::keyword_enums::BalancerStrategy;
 use serde::{Deserialize, Serialize};
 
-use super::{Member, PickContext, ServerPool};
+use super::{Member, PickContext, ServerPool, TrialRequest};
 use crate::{Endpoint, UsageCounts};
 
 /// A server's role and state in its pool. docs/reference/endpoints.md describes the fields.
@@ -27,6 +27,9 @@ pub struct MemberStatus {
     pub unreachable: bool,
     #[serde(skip_serializing_if = "Not::not")]
     pub ejected: bool,
+    /// Why new clients go to other servers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub avoided: Option<String>,
     #[serde(skip_serializing_if = "Not::not")]
     pub unverified: bool,
     #[serde(skip_serializing_if = "Not::not")]
@@ -77,6 +80,7 @@ impl ServerPool {
             spillover: *is_remote,
             unreachable: endpoint.state(now).is_unreachable(),
             ejected: endpoint.health.is_ejected(now),
+            avoided: endpoint.responses.avoidance(now).map(|it| it.cause.as_str().to_owned()),
             unverified: endpoint.health.is_unverified() && endpoint.health.is_up(now),
             use_client_port: endpoint.uses_client_port,
             tier: NonZeroU32::new(*tier),
@@ -94,7 +98,7 @@ impl ServerPool {
         in_rotation.map(|index| &**self.endpoint(index)).filter(move |it| it.is_available(now))
     }
 
-    fn is_in_rotation(&self, index: usize) -> bool {
+    pub(super) fn is_in_rotation(&self, index: usize) -> bool {
         self.endpoint(index).is_admin_enabled() && self.has_share(index)
     }
 
@@ -125,7 +129,10 @@ impl ServerPool {
         if state.strategy.hash_for(key).is_some() {
             let has_key = self.strategy() == BalancerStrategy::Hash;
             let reason = if has_key { PickReason::HashKey } else { PickReason::ClientIp };
-            return only(self.pick_by_rank(&state, key, now, &[]), reason);
+            return only(
+                self.pick_by_rank(&state, key, now, &[], TrialRequest::Unsuitable),
+                reason,
+            );
         }
         let Some(best) = self.best_rank(now, &[]) else { return PickPreview::default() };
         let ranked =

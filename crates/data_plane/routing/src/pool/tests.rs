@@ -20,14 +20,14 @@ fn compile(options: &str, servers: &[&str]) -> CompileOutput {
     compile_config(&parse_config(&text), None)
 }
 
-fn pool(options: &str, servers: &[&str]) -> Arc<ServerPool> {
+pub(super) fn pool(options: &str, servers: &[&str]) -> Arc<ServerPool> {
     let compiled = compile(options, servers);
     let service = compiled.runtime_status.services["s@x"].compiled.as_ref().expect("no errors");
     Arc::clone(&service.0.load_balancer().expect("a load balancer").pool)
 }
 
 /// The clock stands still.
-fn now() -> CoarseInstant {
+pub(super) fn now() -> CoarseInstant {
     static NOW: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     CoarseInstant::from_instant(*NOW.get_or_init(Instant::now))
 }

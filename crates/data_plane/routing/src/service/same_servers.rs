@@ -1,6 +1,6 @@
 //! Whether two services lead to the same servers, whatever their names.
 
-use super::{Server, Service, ServiceKind};
+use super::{Server, Service};
 
 impl Service {
     /// Returns `true` if it has servers, and each of them also serves one of `others`.
@@ -11,10 +11,8 @@ impl Service {
     }
 
     fn all_servers(&self) -> Vec<&Server> {
-        match &self.kind {
-            ServiceKind::LoadBalancer(it) => it.servers.iter().map(|server| &**server).collect(),
-            kind => kind.responders().flat_map(|child| child.all_servers()).collect(),
-        }
+        let balancers = self.load_balancers().into_iter();
+        balancers.flat_map(|(_, balancer)| &balancer.servers).map(|server| &**server).collect()
     }
 }
 

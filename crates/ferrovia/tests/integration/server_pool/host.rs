@@ -54,6 +54,11 @@ impl Host {
         })
     }
 
+    /// Closes each connection at once, like Docker's published port before the application listens.
+    pub(super) fn without_application(address: SocketAddr) -> Self {
+        Self::listen(address, |_, _| Ok(()))
+    }
+
     /// Relays its connections to another server.
     pub(super) fn in_front_of(server: SocketAddr) -> Self {
         Self::listen(([127, 0, 0, 1], 0).into(), move |mut client, _| {
@@ -76,7 +81,7 @@ impl Host {
         };
         let state = Arc::clone(&host.state);
         thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
+            for stream in listener.incoming().map_while(Result::ok) {
                 let [copy, closer] = [(); 2].map(|()| stream.try_clone().expect("a descriptor"));
                 state.connections.lock().expect("a lock").push(copy);
                 let state = Arc::clone(&state);
@@ -110,6 +115,26 @@ impl Host {
         for stream in &*self.state.connections.lock().expect("a lock") {
             system::drop_incoming_packets(stream, drops).expect("a filter");
         }
+    }
+
+    /// Closes the port and all connections.
+    pub(super) fn stop(&self) {
+        let _ = socket2::SockRef::from(&self.listener).shutdown(std::net::Shutdown::Both);
+        for stream in &*self.state.connections.lock().expect("a lock") {
+            let _ = stream.shutdown(std::net::Shutdown::Both);
+        }
+    }
+
+    /// Returns the number of connections that it has accepted.
+    pub(super) fn connection_count(&self) -> usize {
+        self.state.connections.lock().expect("a lock").len()
+    }
+
+    /// Returns `true` if the proxy has ended its side of any connection.
+    pub(super) fn has_seen_eof(&self) -> bool {
+        let flags = rustix::net::RecvFlags::PEEK | rustix::net::RecvFlags::DONTWAIT;
+        let connections = self.state.connections.lock().expect("a lock");
+        connections.iter().any(|it| matches!(rustix::net::recv(it, &mut [0], flags), Ok((0, _))))
     }
 
     pub(super) fn release(&self) {

@@ -1,10 +1,13 @@
 //! Server selection, seen from outside.
 
+mod avoidance;
 mod changes;
+mod holding;
 mod host;
 mod options;
 mod retries;
 mod silence;
+mod spikes;
 mod zones;
 
 use serde_json::{Value, json};

@@ -312,6 +312,9 @@ impl HttpCache {
             fetch.is_shared = is_shared;
             fetch.earlier_guard_count = exchange.guard_count;
             fetch.log_start = exchange.cache_notes.begin_fetch();
+            if cached.as_ref().is_some_and(|cached| cached.allows_stale_if_error(now)) {
+                exchange.cache_notes.offer_stale_fallback();
+            }
             fetch.prepare_request(cached, &mut exchange.request);
             *state = Some(Box::new(RequestState::Question(Box::new(fetch))));
             return MiddlewareFlow::Continue;

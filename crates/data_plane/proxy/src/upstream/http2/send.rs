@@ -345,7 +345,7 @@ async fn await_head(
             &local_timer
         }
     };
-    let mut timer = ResponseTimer::new(attempt, timer, slot);
+    let mut timer = ResponseTimer::new(attempt, request, timer, slot);
     let local_error =
         |reason| Poll::Ready(Err(AwaitHeadError::Local(ProxyError::after_sending(reason))));
     poll_fn(|context| {

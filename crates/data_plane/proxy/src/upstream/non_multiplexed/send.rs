@@ -16,6 +16,7 @@ use crate::header_pool::HeaderListPool;
 use crate::net::{self, BufferedSocket, ReadSize, Socket};
 use crate::upstream::attempt::Attempt;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
+use crate::upstream::non_multiplexed::abandoned::keep_slot_until_response;
 use crate::upstream::non_multiplexed::late_end;
 use crate::upstream::non_multiplexed::response::build_response;
 use crate::upstream::non_multiplexed::upload::{BodyUpload, UploadError, progress_if_blocked};
@@ -25,12 +26,13 @@ use crate::upstream::protocol_trait::{ForwardContext, UploadFraming};
 use crate::upstream::response_timer::{ResponseTimer, SentOn};
 use crate::upstream::{CONTINUE_TIMEOUT, is_interim, loop_detection};
 
-/// Sends the request over one connection.
+/// Sends the request over a connection that was not idle in the pool.
 pub(crate) async fn send(
     attempt: &Attempt<'_>,
     request: &mut Request,
     lease: ConnectionLease,
 ) -> Result<Response, ProxyError> {
+    attempt.history.has_new_connection.set(true);
     if late_end::needs_probe(request) {
         Box::pin(late_end::probe(&mut request.body)).await;
     }
@@ -78,7 +80,15 @@ pub(crate) async fn send_at_once(
         }
     };
     let deadlines = AttemptDeadlines::start(&attempt.worker.clock, &attempt.balancer.transport);
-    let head = await_head(attempt, request, &lease, &mut upload, deadlines.as_deref()).await?;
+    let head = match await_head(attempt, request, &lease, &mut upload, deadlines.as_deref()).await {
+        Ok(head) => head,
+        Err(failure) => {
+            if failure.reason == ReasonCode::ClientGone && upload.is_none() {
+                keep_slot_until_response(attempt, lease, request.method.clone());
+            }
+            return Err(failure);
+        }
+    };
     if head.status == StatusCode::LOOP_DETECTED
         && lease
             .connection
@@ -134,7 +144,7 @@ async fn await_head(
         Some(client) => client.timer(),
         None => local_timer.insert(attempt.worker.clock.new_timer()),
     };
-    let mut timer = ResponseTimer::new(attempt, timer, lease);
+    let mut timer = ResponseTimer::new(attempt, request, timer, lease);
     let failure_for = |reason| ProxyError::after_sending(reason);
     let head = poll_fn(|context| {
         match poll_send(lease, upload, context) {
@@ -227,7 +237,7 @@ fn poll_send(
     }
 }
 
-fn poll_head(
+pub(super) fn poll_head(
     lease: &ConnectionLease,
     method: &Method,
     header_pool: &HeaderListPool,

@@ -166,6 +166,7 @@ impl Setup {
             has_later_cache: false,
             has_gateway_listener: false,
             sampler: Arc::default(),
+            next_copy_at: Default::default(),
             load: Default::default(),
             cert_resolver: None,
             denied_characters: Default::default(),

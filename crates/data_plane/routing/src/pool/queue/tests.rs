@@ -203,3 +203,21 @@ fn periodic_poll_preserves_fifo_order() {
         assert!(first.server().is_some());
     });
 }
+
+#[test]
+fn newest_request_goes_first_while_most_clients_leave() {
+    run(async {
+        let service = service(&compiled(1, None));
+        let [a, _b] = ["a", "b"].map(|host| ask(&service, host).server().expect("room"));
+        let pool = &service.load_balancer().expect("a load balancer").pool;
+        let now = CoarseInstant::from_instant(Instant::now());
+        (0..9).for_each(|_| pool.abandonment().record_abandoned(Duration::from_secs(600), now));
+        let [mut older, mut newer] = [(); 2].map(|()| ask(&service, ""));
+        assert!(older.is_waiting() && newer.is_waiting());
+        drop(a);
+        assert!(older.is_waiting());
+        let (_, a) = newer.server().expect("its turn");
+        drop(a);
+        assert!(older.server().is_some());
+    });
+}

@@ -1,0 +1,313 @@
+//! Holds a client's request while its service restarts. `crates/data_plane/proxy/src/holding/` has
+//! the outages.
+//!
+//! A held request never outlives its route: it moves to the service's new servers only behind the
+//! middlewares that it has passed, and is otherwise routed afresh.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ::exchange::{Exchange, ProxyError, Response};
+use balance::CoarseInstant;
+use routing::{
+    LoadBalancer, Reachability, RoutingSnapshot, ServerPool, Service, ServiceKind, Ticket,
+};
+use telemetry::ReasonCode;
+use tokio::time::timeout;
+
+use crate::holding::{Outage, OutageSign, Release, probes};
+use crate::http::chain::RouteHop;
+use crate::http::client_connection_state::ClientContext;
+use crate::http::current_service::RouteChange;
+use crate::http::exchange_client::ClientSide;
+use crate::http::exchange_loop::ExchangeDriver;
+use crate::http::original_request::OriginalRequest;
+use crate::http::request_origin::Downstream;
+use crate::http::route_request;
+use crate::overload::admission::may_be_short;
+use crate::worker::Worker;
+
+/// How often a held request looks at its route and its client, which send no notification.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What a request keeps from its first hold, whatever routes and outages follow.
+#[derive(Clone, Copy)]
+pub(crate) struct HoldTerms {
+    deadline: Instant,
+    ticket: Ticket,
+}
+
+/// The state of a request that is or was held.
+pub(super) struct Hold {
+    pub(super) terms: HoldTerms,
+    /// Set from its turn until the end of its attempt.
+    pub(super) release: Option<Release>,
+    /// The exchange must start over with the current routes.
+    pub(super) is_rerouted: bool,
+}
+
+/// What follows a hold, or the decision against one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AfterHold {
+    /// The request goes on as if holding did not exist.
+    NotHeld,
+    TryServers,
+    /// The exchange has a failure, or must be routed afresh.
+    Stop,
+}
+
+/// Runs an exchange again after its route has changed during a hold.
+pub(crate) async fn route_afresh(
+    context: &ClientContext<'_>,
+    client: ClientSide<'_>,
+    exchange: &mut Exchange,
+    terms: Box<HoldTerms>,
+) {
+    let mut next = Some(terms);
+    while next.is_some() {
+        client.deadlines().clear();
+        client.bandwidth().clear();
+        exchange.response = Response::default();
+        exchange.failure = None;
+        exchange.retry_budget = None;
+        exchange.guard_count = 0;
+        exchange.cache_notes = Default::default();
+        exchange.subrequest_client = context.worker.subrequest_client();
+        exchange.record.reason = None;
+        exchange.record.route = Default::default();
+        let snapshot = context.worker.snapshot();
+        next = route_request::run(context, client, exchange, &snapshot, next).await;
+    }
+}
+
+/// Holds a request that no open router takes, if its router has just left with its container.
+/// Returns the terms once the routes have changed, and `None` if the request must get its error.
+pub(super) async fn await_route(
+    worker: &Worker,
+    downstream: Downstream<'_>,
+    snapshot: &RoutingSnapshot,
+    exchange: &mut Exchange,
+    terms: Option<HoldTerms>,
+) -> Option<Box<HoldTerms>> {
+    let Exchange { request, connection, record, .. } = exchange;
+    let outage = worker.workers.outages.find_absent_container(snapshot, request, connection)?;
+    let terms = terms.unwrap_or_else(|| HoldTerms::new(&outage));
+    let _waiter = outage.join(terms.ticket)?;
+    probes::start(worker, &outage);
+    while Instant::now() < terms.deadline && !may_be_short(worker) {
+        let started_at = Instant::now();
+        downstream.wait_before_retry(POLL_INTERVAL).await.ok()?;
+        *record.queue_duration.get_or_insert_default() += started_at.elapsed();
+        if worker.snapshot_after(snapshot).is_some() {
+            return Some(Box::new(terms));
+        }
+    }
+    None
+}
+
+impl HoldTerms {
+    fn new(outage: &Outage) -> Self {
+        Self { deadline: outage.deadline, ticket: Ticket::draw() }
+    }
+}
+
+impl Hold {
+    pub(super) fn new(terms: HoldTerms) -> Box<Self> {
+        Box::new(Self { terms, release: None, is_rerouted: false })
+    }
+}
+
+impl ExchangeDriver<'_> {
+    /// Returns the outage in which a request must wait before it tries any server, so that it neither
+    /// overtakes held requests nor meets a port that drops it.
+    #[inline(never)]
+    pub(super) fn outage_to_join(
+        &self,
+        service: &Service,
+        pool: &ServerPool,
+    ) -> Option<Arc<Outage>> {
+        let (outages, now) = (&self.worker.workers.outages, self.worker.clock.coarse_now());
+        let is_released = self.hold.as_ref().is_some_and(|hold| hold.release.is_some());
+        if !outages.is_active(now) || is_released || pool.has_draining_server(now) {
+            return None;
+        }
+        outages.find(&service.name)
+    }
+
+    /// Holds a request whose load balancer has failed it, if that has no working server left.
+    pub(super) async fn hold_after_failure(
+        &mut self,
+        service: &Service,
+        balancer: &LoadBalancer,
+        exchange: &mut Exchange,
+    ) -> AfterHold {
+        let Some(failure) = &exchange.failure else { return AfterHold::NotHeld };
+        let Some(sign) = self.outage_sign(&balancer.pool, failure) else {
+            return AfterHold::NotHeld;
+        };
+        // A connect that times out has seen the outage begin.
+        let seen_at =
+            if failure.is_upstream_timeout() { exchange.started_at } else { Instant::now() };
+        let Some(outage) = self.record_outage_sign(service, &balancer.pool, sign, seen_at) else {
+            return AfterHold::NotHeld;
+        };
+        if sign == OutageSign::DroppedRequest {
+            // The probe spares the next write, even if this request cannot wait.
+            probes::start(self.worker, &outage);
+            if !self.attempts.may_duplicate() {
+                return AfterHold::NotHeld;
+            }
+        }
+        let after = self.hold(&outage, service, exchange).await;
+        // A request that has crashed its handler must not do so again.
+        if after == AfterHold::TryServers && !outage.is_confirmed() {
+            return AfterHold::NotHeld;
+        }
+        after
+    }
+
+    /// Holds a request for which a service has found all its children down.
+    pub(super) async fn hold_for_children(&mut self, exchange: &mut Exchange) -> AfterHold {
+        let RouteHop::Service(service) = self.hop else { return AfterHold::NotHeld };
+        let outages = service.load_balancers().into_iter().filter_map(|(child, balancer)| {
+            self.record_outage_sign(child, &balancer.pool, OutageSign::NoServer, Instant::now())
+        });
+        let outages = Vec::from_iter(outages);
+        let Some(outage) = outages.first() else { return AfterHold::NotHeld };
+        // Any child may return first.
+        outages.iter().for_each(|outage| probes::start(self.worker, outage));
+        self.hold(outage, service, exchange).await
+    }
+
+    /// Waits until the request may try the servers of `service`, or must be routed afresh.
+    pub(super) async fn hold(
+        &mut self,
+        outage: &Arc<Outage>,
+        service: &Service,
+        exchange: &mut Exchange,
+    ) -> AfterHold {
+        let terms = self.hold.as_ref().map_or_else(|| HoldTerms::new(outage), |hold| hold.terms);
+        let may_wait = |driver: &Self, exchange: &Exchange| {
+            Instant::now() < terms.deadline && driver.may_wait(outage, service, exchange)
+        };
+        let Some(waiter) = may_wait(self, exchange).then(|| outage.join(terms.ticket)).flatten()
+        else {
+            return AfterHold::NotHeld;
+        };
+        probes::start(self.worker, outage);
+        self.hold = Some(Hold::new(terms));
+        self.has_waited = true;
+        let (started_at, mut release) = (Instant::now(), None);
+        let change = loop {
+            let turn = timeout(POLL_INTERVAL, waiter.take_turn());
+            match self.downstream.cancel_on_disconnect(turn).await {
+                Ok(Ok(())) => release = Some(outage.release()),
+                Ok(Err(_)) => {}
+                Err(failure) => break Err(failure),
+            }
+            if self.downstream.client.is_some_and(ClientSide::has_closed) {
+                break Err(ProxyError::before_sending(ReasonCode::ClientGone));
+            }
+            let change = self.route_change(service, (&exchange.request, &exchange.connection));
+            let has_child_again =
+                service.load_balancer().is_none() && service.is_up(self.worker.clock.coarse_now());
+            let is_over = release.is_some() || has_child_again || !may_wait(self, exchange);
+            if is_over || change == RouteChange::Incompatible {
+                break Ok(change);
+            }
+        };
+        let waited = started_at.elapsed();
+        *exchange.record.queue_duration.get_or_insert_default() += waited;
+        // Each second takes the place of one round, so that the two waits do not add up.
+        self.connect_retry_count += waited.as_secs() as u32;
+        let failure = match change {
+            Ok(RouteChange::Compatible) => {
+                self.hold = Some(Box::new(Hold { terms, release, is_rerouted: false }));
+                return AfterHold::TryServers;
+            }
+            Ok(RouteChange::Incompatible) => {
+                self.discard_failure(exchange);
+                if std::mem::take(&mut self.original).restore(exchange) {
+                    self.hold = Some(Box::new(Hold { terms, release: None, is_rerouted: true }));
+                    return AfterHold::Stop;
+                }
+                self.original = OriginalRequest::Lost;
+                ProxyError::before_sending(ReasonCode::NoHealthyServer).with_detail(
+                    "the route has changed during a hold, after a middleware consumed the request",
+                )
+            }
+            Err(failure) => failure,
+        };
+        self.discard_failure(exchange);
+        self.store_result(Err(failure), None, exchange);
+        AfterHold::Stop
+    }
+
+    /// Returns what a failure says about the whole pool, if that has no working server left.
+    fn outage_sign(&self, pool: &ServerPool, failure: &ProxyError) -> Option<OutageSign> {
+        let now = self.worker.clock.coarse_now();
+        if failure.is_unreachable() || failure.reason == ReasonCode::NoHealthyServer {
+            let has_no_server = pool.reachability(now) >= Reachability::Unreachable
+                || !pool.has_untried_server(&self.attempts.failed, false, now)
+                || pool.available_endpoints(now).all(|it| Some(it.id) == self.last_server_id);
+            return has_no_server.then_some(OutageSign::NoServer);
+        }
+        let is_dropped = failure.is_dropped() && self.attempts.has_new_connection.get();
+        let fails_everywhere =
+            || pool.available_endpoints(now).all(|it| it.outcomes.has_failed_last());
+        (is_dropped && fails_everywhere()).then_some(OutageSign::DroppedRequest)
+    }
+
+    fn record_outage_sign(
+        &self,
+        service: &Service,
+        pool: &ServerPool,
+        sign: OutageSign,
+        seen_at: Instant,
+    ) -> Option<Arc<Outage>> {
+        let held_until = self.hold.as_ref().map(|hold| hold.terms.deadline);
+        let began_at = marked_down_at(pool).unwrap_or(seen_at);
+        self.worker.workers.outages.record_sign((&service.name, pool), sign, began_at, held_until)
+    }
+
+    /// Returns `false` if waiting is unsafe or pointless, or if something else can respond now.
+    fn may_wait(&self, outage: &Outage, service: &Service, exchange: &Exchange) -> bool {
+        let now = self.worker.clock.coarse_now();
+        // An `nginx` block has its own fallbacks, and Ferrovia's own requests have no client.
+        let is_routed_by_client = self.origin.is_some() && self.downstream.settings.is_some();
+        let may_send = !exchange.request.body.is_spent()
+            && (!exchange.delivery.may_be_processed() || exchange.request.method.is_safe());
+        let has_fallback = exchange.cache_notes.has_stale_fallback()
+            || self.chain.interceptors.iter().any(|it| it.covers_outage(now))
+            || self.attempts.parent.is_some_and(|it| has_other_responder(it.service, service, now));
+        let snapshot = self.worker.snapshot();
+        let is_wanted = snapshot.load_balancer(&outage.service).is_none_or(|current| {
+            !current.pool.hold_timeout().is_zero() && current.pool.expects_server(now)
+        });
+        is_routed_by_client && may_send && !has_fallback && is_wanted && !may_be_short(self.worker)
+    }
+}
+
+/// Returns when health checks marked the last server down, if all are.
+fn marked_down_at(pool: &ServerPool) -> Option<Instant> {
+    let now = Instant::now();
+    let coarse_now = CoarseInstant::from_instant(now);
+    let ages = pool.expected_endpoints(coarse_now).map(|endpoint| {
+        let outage = endpoint.last_failures.outage().filter(|_| !endpoint.health.is_up(coarse_now));
+        outage?.time.elapsed().ok()
+    });
+    // `None` is the minimum, and stands for a server that is up.
+    now.checked_sub(ages.min()??)
+}
+
+/// Returns `true` if anything in a subtree other than `own` can take requests.
+fn has_other_responder(subtree: &Service, own: &Service, now: CoarseInstant) -> bool {
+    match &subtree.kind {
+        _ if std::ptr::eq(subtree, own) => false,
+        ServiceKind::LoadBalancer(balancer) => {
+            balancer.pool.reachability(now) <= Reachability::Suspect
+        }
+        ServiceKind::Internal(_) | ServiceKind::Scripted(_) | ServiceKind::Nginx(_) => true,
+        kind => kind.responders().any(|child| has_other_responder(child, own, now)),
+    }
+}

@@ -1,0 +1,105 @@
+//! hot path
+//!
+//! Finds the route of a client's request, and starts the exchange loop there.
+
+use ::exchange::{Exchange, Request, Response};
+use http::StatusCode;
+use routing::RoutingSnapshot;
+
+use crate::http::chain::RouteHop;
+use crate::http::client_connection_state::ClientContext;
+use crate::http::current_service::RouteOrigin;
+use crate::http::exchange_client::ClientSide;
+use crate::http::exchange_loop::ExchangeDriver;
+use crate::http::hold::{self, Hold, HoldTerms};
+use crate::http::local_responses::{advertise_http3, respond_locally, route_rejection};
+use crate::http::request_origin::Downstream;
+use crate::http::subrequest::Subrequests;
+use crate::http::{client_auth, local_responses};
+use crate::overload::admission::{admit_request, try_admit_request};
+use crate::{observe, on_demand_tls, visits};
+
+/// Produces the response to a client's request. Its route and middlewares are from one snapshot.
+///
+/// `held` is set if the request has been held on another route. Returns the same if its route
+/// changes during a hold: the exchange then has no response, and must be run again.
+pub(crate) async fn run(
+    context: &ClientContext<'_>,
+    client: ClientSide<'_>,
+    exchange: &mut Exchange,
+    snapshot: &RoutingSnapshot,
+    held: Option<Box<HoldTerms>>,
+) -> Option<Box<HoldTerms>> {
+    let ClientContext { worker, connection, settings, .. } = *context;
+    let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
+    if let Some(challenges) = &settings.http.acme_challenges
+        && let Request { authority, target, .. } = &exchange.request
+        && let Some(key_authorization) =
+            challenges.key_authorization(authority.name(), target.path())
+    {
+        exchange.response = Response::with_body(StatusCode::OK, key_authorization);
+        advertise_http3(settings, &mut exchange.response);
+        return None;
+    }
+    if settings.on_demand_tls.is_some() && !connection.is_tls() {
+        on_demand_tls::prefetch_certificate(settings, snapshot, &exchange.request, connection);
+    }
+    let route = snapshot.find_route(&exchange.request, &exchange.connection);
+    if route.is_none_or(|route| route.is_closed())
+        && worker.workers.outages.is_active(worker.clock.coarse_now())
+    {
+        let terms = held.as_deref().copied();
+        let held = Box::pin(hold::await_route(worker, downstream, snapshot, exchange, terms)).await;
+        if held.is_some() {
+            return held;
+        }
+    }
+    let Some(route) = route else {
+        worker.observers.begin_trace(exchange, settings.http.observability);
+        visits::sample_unrouted(worker, exchange);
+        local_responses::respond_unrouted(exchange, snapshot);
+        advertise_http3(settings, &mut exchange.response);
+        return None;
+    };
+    observe::record_route(&mut exchange.record, route);
+    let is_unobserved = !route.observability.metrics;
+    if let Some(parent_span) = worker.observers.begin_trace(exchange, route.observability) {
+        exchange.subrequest_client = Subrequests::with_trace(worker, parent_span, is_unobserved);
+    } else if is_unobserved {
+        exchange.subrequest_client = worker.unobserved_subrequest_client();
+    }
+    if !client_auth::is_admitted(snapshot, exchange) {
+        let (response, reason) = local_responses::misdirected();
+        respond_locally(exchange, response, reason);
+        return None;
+    }
+    if let Some((response, reason)) = route_rejection(snapshot, route, exchange) {
+        respond_locally(exchange, response, reason);
+        advertise_http3(settings, &mut exchange.response);
+        return None;
+    }
+    if route.has_later_cache {
+        exchange.cache_notes.record_arrival(&exchange.request);
+    }
+    visits::sample_request(worker, route, exchange);
+    if !try_admit_request(worker, client.timer(), route, exchange)
+        && !Box::pin(admit_request(worker, client.timer(), route, exchange)).await
+    {
+        return None;
+    }
+    let mut driver = ExchangeDriver::new(worker, downstream, RouteHop::Route(route));
+    driver.origin = Some(RouteOrigin { snapshot, route });
+    driver.hold = held.map(|terms| Hold::new(*terms));
+    driver.enter_hop(driver.hop, exchange);
+    driver.run_to_completion(exchange).await;
+    if let Some(hold) = driver.hold.as_ref().filter(|hold| hold.is_rerouted) {
+        return Some(Box::new(hold.terms));
+    }
+    if exchange.response.is_interstitial {
+        exchange.response.enforce_interstitial_headers();
+    }
+    if let Some(failure) = &exchange.failure {
+        worker.failure_log().record_request_failure(&exchange.record, failure, worker.clock.now());
+    }
+    None
+}

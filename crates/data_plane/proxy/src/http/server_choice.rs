@@ -1,0 +1,165 @@
+//! hot path
+//!
+//! Chooses the server of an attempt, and decides afterward whether a sticky client stays with it.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use ::exchange::{ClientConnectionInfo, ProxyError, Request, Response, RetryLimit};
+use balance::CoarseInstant;
+use routing::{InFlightGuard, LoadBalancer, Pick, PickContext, Service, SessionRole, TrialRequest};
+use telemetry::AccessRecord;
+
+use crate::http::exchange_loop::ExchangeDriver;
+use crate::upstream::attempt::Reroute;
+use crate::upstream::concurrency_queue::{Dequeued, wait_for_server};
+use crate::upstream::ntlm_pinning;
+
+impl<'s> ExchangeDriver<'s> {
+    /// Returns the servers that have failed this request: since the last retry by a middleware, or
+    /// else before it.
+    #[inline]
+    fn failed_servers(&self) -> &[u64] {
+        if self.attempts.failed.is_empty() { &self.retried_servers } else { &self.attempts.failed }
+    }
+
+    pub(super) fn pick_context<'a>(&self, request: &'a Request) -> PickContext<'a>
+    where
+        's: 'a,
+    {
+        let client_ip = self.downstream.balancing_key(request);
+        PickContext {
+            headers: &request.headers,
+            client_ip,
+            hash_key: None,
+            now: self.worker.clock.coarse_now(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn pick_server(
+        &self,
+        balancer: &LoadBalancer,
+        request: &Request,
+        reroute: Option<Reroute>,
+    ) -> Option<Pick> {
+        let hash_key = balancer.hash_key.as_ref().map(|key| key.extract(request));
+        let context = PickContext { hash_key, ..self.pick_context(request) };
+        if let Some(Reroute::Server(id)) = reroute
+            && let Some(index) = balancer.servers.iter().position(|it| it.endpoint.id == id)
+            && balancer.servers[index].endpoint.is_available(context.now)
+        {
+            return Some(balancer.pool.assign(index, context));
+        }
+        let failed = self.failed_servers();
+        if !failed.is_empty()
+            && let Some(id) = self.session_server_id
+            && let Some(own) = balancer.pool.pick_by_id(id, context.now)
+        {
+            // As in Traefik, a middleware's retry returns to the server that a cookie names.
+            let returns =
+                !self.attempts.failed.contains(&id) && balancer.find_by_cookie(context).is_some();
+            return if returns {
+                Some(own)
+            } else {
+                balancer.pool.pick_substitute(context, failed)
+            };
+        }
+        let trial = match failed {
+            [] if self.attempts.may_duplicate() => TrialRequest::Safe,
+            [] => TrialRequest::Write,
+            _ => TrialRequest::Unsuitable,
+        };
+        ntlm_pinning::pinned_server(self.downstream.connection, &balancer.pool, context.now)
+            .or_else(|| balancer.pool.pick_with_trial(context, failed, trial))
+    }
+
+    /// Acquires a slot on a server with `maxConnections`, and queues if there is none. Also returns
+    /// the version of the service that the pick refers to, if a reload may have changed it.
+    pub(super) async fn admit(
+        &self,
+        (service, balancer): (&Service, &LoadBalancer),
+        (request, record): (&Request, &mut AccessRecord),
+        connection: &ClientConnectionInfo,
+        reroute: Option<Reroute>,
+    ) -> Result<(Option<Arc<Service>>, Pick, InFlightGuard), ProxyError> {
+        let failed = self.failed_servers();
+        let pick = |balancer: &LoadBalancer| self.pick_server(balancer, request, reroute);
+        // An earlier attempt may have waited through a reload.
+        let immediate = failed.is_empty().then(|| pick(balancer)).flatten().and_then(|pick| {
+            Some(Dequeued {
+                slot: balancer.pool.try_acquire_slot(&pick, failed)?,
+                service: None,
+                pick,
+            })
+        });
+        let Dequeued { service, mut pick, slot: (index, in_flight) } = match immediate {
+            Some(admitted) => admitted,
+            None => {
+                let (queued_at, origin) = (Instant::now(), (&**self.worker, &self.downstream));
+                let may_move = |to: &Service| !self.has_missed_guard(to, (request, connection));
+                let result =
+                    wait_for_server(origin, (&service.name, balancer), failed, pick, may_move)
+                        .await;
+                *record.queue_duration.get_or_insert_default() += queued_at.elapsed();
+                self.attempts.queued_at.set(Some(CoarseInstant::from_instant(queued_at)));
+                result?
+            }
+        };
+        if index != pick.index {
+            let balancer = service.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
+            pick = balancer.pool.assign(index, self.pick_context(request));
+        }
+        Ok((service, pick, in_flight))
+    }
+
+    /// Acts on the result of a server that was a substitute or on trial.
+    #[cold]
+    pub(super) fn review_choice(
+        &mut self,
+        balancer: &LoadBalancer,
+        (index, role): (usize, SessionRole),
+        request: &Request,
+        result: &Result<Response, ProxyError>,
+    ) {
+        let is_served = result.as_ref().is_ok_and(|response| !response.status.is_server_error());
+        let holder =
+            balancer.servers.iter().find(|it| Some(it.endpoint.id) == self.session_server_id);
+        let holder = holder.map(|server| &server.endpoint);
+        match (role, result) {
+            (SessionRole::Trial, _) if is_served => self.bind_client(balancer, index, request),
+            (SessionRole::Trial, Ok(_)) => self.resend_failed_trial(balancer, index, request),
+            // The client's own server fails one request after another, and this one does not.
+            (SessionRole::Substitute, _)
+                if is_served && holder.is_some_and(|it| it.outcomes.is_failing_repeatedly()) =>
+            {
+                self.bind_client(balancer, index, request);
+            }
+            // A URL that fails everywhere moves no client.
+            (SessionRole::Substitute, Err(failure)) if failure.is_dropped() => {
+                let both = holder.into_iter().chain([balancer.pool.endpoint(index)]);
+                both.for_each(|endpoint| endpoint.responses.excuse_drops());
+            }
+            _ => {}
+        }
+    }
+
+    /// Makes a server the client's own, if the service is sticky.
+    pub(super) fn bind_client(&mut self, balancer: &LoadBalancer, index: usize, request: &Request) {
+        let moved = balancer.pool.assign(index, self.pick_context(request));
+        self.chain.sticky_cookies.extend(moved.set_cookie);
+        self.session_server_id = None;
+    }
+
+    /// Spares a client the error of a server that was known to fail.
+    fn resend_failed_trial(&self, balancer: &LoadBalancer, index: usize, request: &Request) {
+        let (pool, now) = (&balancer.pool, self.worker.clock.coarse_now());
+        if self.attempts.allows_second_copy(request)
+            && let Some(peer) = pool.pick_after_failed_trial(index, now)
+            && pool.retry_budget().is_none_or(|budget| budget.try_acquire())
+        {
+            self.attempts.has_second_copy.set(true);
+            self.attempts.reroute.set(Some(Reroute::Server(pool.endpoint(peer).id)));
+        }
+    }
+}
