@@ -366,7 +366,7 @@ fn nginx_service() -> String {
     format!("    block: {{nginx: {{config: {config:?}, upstreams: {upstreams}}}}}\n")
 }
 
-pub(super) fn nginx_temp_paths(dir: &Path) -> String {
+pub(crate) fn nginx_temp_paths(dir: &Path) -> String {
     let dir = dir.display();
     ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|kind| format!("  {kind}_temp_path \"{dir}/{kind}\";"))

@@ -7,7 +7,7 @@ mod install;
 mod network_site;
 mod routing_tables;
 
-pub(crate) use self::configuration::DYNAMIC_FILE;
+pub(crate) use self::configuration::{DYNAMIC_FILE, nginx_temp_paths};
 pub(crate) use self::fixture::{BenchFixture, EverydayPorts, RunningProxy};
 pub(crate) use self::install::{InstalledProxy, install_dir};
 pub(crate) use self::routing_tables::{

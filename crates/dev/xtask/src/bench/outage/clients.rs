@@ -1,12 +1,14 @@
 //! The two workloads: a fixed request rate, and keep-alive sessions.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, ScopedJoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use testkit::client::{CompleteResponse, RawClientConnection};
 
+use super::rows::Row;
 use crate::proxy_fixture::HOST;
 
 /// The hostname of the service with a sticky cookie.
@@ -18,7 +20,6 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 const REQUESTS_BEFORE_FAILURE: usize = 200;
 const REQUESTS_AFTER_FAILURE: usize = 800;
 const LATE_AFTER: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 const SESSIONS: u64 = 100;
 const REQUESTS_PER_SESSION: u64 = 100;
@@ -33,6 +34,14 @@ pub(super) struct Counts {
     pub(super) duplicates: usize,
     /// Responses to a sticky client from another upstream than its previous one.
     pub(super) moves: usize,
+    /// The share of the upstream's capacity that clients get in a spike.
+    pub(super) served_percent: usize,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Method {
+    Get,
+    Post,
 }
 
 impl Counts {
@@ -41,32 +50,28 @@ impl Counts {
             && self.late <= goal.late
             && self.duplicates <= goal.duplicates
             && self.moves <= goal.moves
+            && self.served_percent >= goal.served_percent
     }
 }
 
-/// Sends requests on a schedule that does not wait for responses, and calls `fail` in between.
+/// Sends requests at a fixed rate, and calls `fail` in between.
 pub(super) fn run_fixed_rate(
     proxy: SocketAddr,
+    row: Row,
     fail: impl FnOnce() -> Result<()> + Send,
 ) -> Result<Counts> {
-    let start = Instant::now();
-    let await_turn =
-        |number: usize| sleep((REQUEST_INTERVAL * number as u32).saturating_sub(start.elapsed()));
-    let latencies: Vec<_> = thread::scope(|scope| {
+    let latencies = thread::scope(|scope| {
         let failure = scope.spawn(|| {
-            await_turn(REQUESTS_BEFORE_FAILURE);
+            sleep(REQUEST_INTERVAL * REQUESTS_BEFORE_FAILURE as u32);
             fail()
         });
-        let send = |number| {
-            await_turn(number);
-            scope.spawn(move || time_request(proxy))
-        };
-        let requests: Vec<_> =
-            (0..REQUESTS_BEFORE_FAILURE + REQUESTS_AFTER_FAILURE).map(send).collect();
-        join(failure).map(|()| requests.into_iter().map(join).collect())
+        let count = REQUESTS_BEFORE_FAILURE + REQUESTS_AFTER_FAILURE;
+        let request = || time_request(proxy, row.method(), row.timeout());
+        let latencies = send_on_schedule(count, REQUEST_INTERVAL, request);
+        join(failure).map(|()| latencies)
     })?;
     let early = &latencies[..REQUESTS_BEFORE_FAILURE / 2];
-    ensure!(early.iter().all(Option::is_some), "requests failed while both upstreams were healthy");
+    ensure!(early.iter().all(Option::is_some), "requests failed while all upstreams were healthy");
     Ok(Counts {
         failed: latencies.iter().filter(|latency| latency.is_none()).count(),
         late: latencies.iter().flatten().filter(|latency| **latency > LATE_AFTER).count(),
@@ -74,10 +79,40 @@ pub(super) fn run_fixed_rate(
     })
 }
 
-/// Sends a GET on a new connection. Returns its latency if it succeeds.
-pub(super) fn time_request(proxy: SocketAddr) -> Option<Duration> {
-    let (start, request) = (Instant::now(), format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n"));
-    fetch(proxy, &mut None, &request, TIMEOUT).map(|_| start.elapsed())
+/// Starts requests on a schedule that does not wait for responses, and returns their results.
+pub(super) fn send_on_schedule<T: Send>(
+    count: usize,
+    interval: Duration,
+    request: impl Fn() -> T + Sync,
+) -> Vec<T> {
+    let start = Instant::now();
+    thread::scope(|scope| {
+        let send = |number: usize| {
+            sleep((interval * number as u32).saturating_sub(start.elapsed()));
+            scope.spawn(&request)
+        };
+        let requests: Vec<_> = (0..count).map(send).collect();
+        requests.into_iter().map(join).collect()
+    })
+}
+
+/// Sends a request on a new connection. Returns its latency if it succeeds.
+pub(super) fn time_request(
+    proxy: SocketAddr,
+    method: Method,
+    timeout: Duration,
+) -> Option<Duration> {
+    // Each POST has its own URL, so that the upstreams' log shows a repeated delivery.
+    static POST_COUNT: AtomicU64 = AtomicU64::new(0);
+    let request = match method {
+        Method::Get => format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n"),
+        Method::Post => format!(
+            "POST /?{} HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: 0\r\n\r\n",
+            POST_COUNT.fetch_add(1, Ordering::Relaxed)
+        ),
+    };
+    let start = Instant::now();
+    fetch(proxy, &mut None, &request, timeout).map(|_| start.elapsed())
 }
 
 /// Runs concurrent sessions, half of them sticky. Each request has a unique URL.

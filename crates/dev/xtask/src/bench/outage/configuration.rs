@@ -1,14 +1,17 @@
-//! Equivalent configurations for Ferrovia, HAProxy and Traefik.
+//! Equivalent configurations for each proxy.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use serde_json::{Value, json};
 use testkit::json_merge::merge;
 use testkit::temp_dir::TempDir;
 
 use super::clients::STICKY_HOST;
-use super::rows::{Failure, Protocol, Row, Settings};
-use crate::compared_proxies::ProxyKind;
+use super::contenders::Settings;
+use super::rows::{Failure, Protocol, Row};
+use super::spike;
+use crate::compared_proxies::{ProxyKind, nginx_temp_paths};
 use crate::external_programs::Invocation;
 
 const HAPROXY_TUNING: &str = "\
@@ -18,20 +21,35 @@ const HAPROXY_TUNING: &str = "\
     retry-on all-retryable-errors
     default-server observe layer7 error-limit 3 on-error mark-down on-marked-down shutdown-sessions";
 
-pub(super) struct ProxyConfig {
+pub(super) struct ProxyConfig<'a> {
     pub(super) row: Row,
     pub(super) settings: Settings,
     pub(super) address: SocketAddr,
-    pub(super) upstream_ports: [u16; 2],
+    pub(super) upstream_ports: &'a [u16],
 }
 
-impl ProxyConfig {
+impl ProxyConfig<'_> {
     /// Writes the files, and returns the arguments that load them.
     pub(super) fn write(&self, kind: ProxyKind, directory: &TempDir) -> Invocation {
-        if kind == ProxyKind::Haproxy {
-            directory.write("haproxy.cfg", self.haproxy());
-            return ("-db -f haproxy.cfg", &[]);
+        match kind {
+            ProxyKind::Haproxy => {
+                directory.write("haproxy.cfg", self.haproxy());
+                ("-db -f haproxy.cfg", &[])
+            }
+            ProxyKind::Nginx => {
+                directory.write("nginx.conf", self.nginx(directory.path()));
+                ("-p . -c nginx.conf", &[])
+            }
+            ProxyKind::Caddy => {
+                directory.write("Caddyfile", self.caddy());
+                let directories = &[("XDG_DATA_HOME", "data"), ("XDG_CONFIG_HOME", "config")];
+                ("run --config Caddyfile --adapter caddyfile", directories)
+            }
+            _ => self.write_traefik_files(kind, directory),
         }
+    }
+
+    fn write_traefik_files(&self, kind: ProxyKind, directory: &TempDir) -> Invocation {
         let dynamic = match self.row.protocol {
             Protocol::Tcp => json!({"tcp": self.tcp_section()}),
             _ => json!({"http": self.http_section(kind)}),
@@ -54,12 +72,20 @@ impl ProxyConfig {
             .then_some(self.upstream_ports[0])
     }
 
+    fn connection_limit(&self) -> Option<usize> {
+        (self.row.failure == Failure::Spike).then_some(spike::WORKERS)
+    }
+
+    fn upstream_addresses(&self) -> impl Iterator<Item = String> {
+        self.upstream_ports.iter().map(|port| format!("127.0.0.1:{port}"))
+    }
+
     fn health_check(&self) -> Value {
         merge(json!({"interval": "5s", "timeout": "2s"}), json!({"port": self.check_port()}))
     }
 
     fn tcp_section(&self) -> Value {
-        let servers = self.upstream_ports.map(|it| json!({"address": format!("127.0.0.1:{it}")}));
+        let servers = Vec::from_iter(self.upstream_addresses().map(|it| json!({"address": it})));
         let balancer = json!({"servers": servers, "healthCheck": self.health_check()});
         json!({
             "routers": {"app": {"rule": "HostSNI(`*`)", "service": "app"}},
@@ -73,8 +99,10 @@ impl ProxyConfig {
             Protocol::H2c => "h2c",
             Protocol::Http | Protocol::Tcp => "http",
         };
-        let servers =
-            self.upstream_ports.map(|port| json!({"url": format!("{scheme}://127.0.0.1:{port}")}));
+        let limit = self.connection_limit().filter(|_| kind == ProxyKind::Ferrovia);
+        let servers = Vec::from_iter(self.upstream_addresses().map(|address| {
+            merge(json!({"url": format!("{scheme}://{address}")}), json!({"maxConnections": limit}))
+        }));
         let mut balancer = json!({"servers": servers, "serversTransport": "app"});
         if self.row.has_check {
             balancer["healthCheck"] = merge(self.health_check(), json!({"path": "/health"}));
@@ -89,6 +117,11 @@ impl ProxyConfig {
             section["services"]["sticky"] = json!({"loadBalancer": balancer});
             section["routers"]["sticky"] =
                 json!({"rule": format!("Host(`{STICKY_HOST}`)"), "service": "sticky"});
+        }
+        if let Some(limit) = self.connection_limit().filter(|_| kind == ProxyKind::Traefik) {
+            // Traefik has no limit per server. This one refuses the excess.
+            section["middlewares"] = json!({"limit": {"inFlightReq": {"amount": limit}}});
+            section["routers"]["app"]["middlewares"] = json!(["limit"]);
         }
         if self.settings == Settings::Plain {
             return section;
@@ -107,14 +140,18 @@ impl ProxyConfig {
     }
 
     fn haproxy(&self) -> String {
-        let Self { row, address, upstream_ports: [first, second], .. } = self;
+        let Self { row, address, .. } = self;
         let mode = match row.protocol {
             Protocol::Tcp => "mode tcp",
             // Otherwise each client costs a handshake, which overloads the mock upstreams.
             Protocol::Tls => "mode http\noption httpchk GET /health\nhttp-reuse always",
             _ => "mode http\noption httpchk GET /health",
         };
-        let tuning = if self.settings == Settings::Tuned { HAPROXY_TUNING } else { "" };
+        let tuning = match self.settings {
+            Settings::Plain => "",
+            Settings::Random => "balance random(2)",
+            Settings::Tuned => HAPROXY_TUNING,
+        };
         let protocol = match row.protocol {
             Protocol::Tls => "ssl verify none",
             Protocol::H2c => "proto h2 check-proto h2",
@@ -122,10 +159,10 @@ impl ProxyConfig {
         };
         let check = if row.has_check { "check inter 5s fall 1" } else { "" };
         let check_port = self.check_port().map(|port| format!("port {port}")).unwrap_or_default();
-        let servers = format!(
-            "server a 127.0.0.1:{first} cookie a {protocol} {check} {check_port}
-             server b 127.0.0.1:{second} cookie b {protocol} {check} {check_port}\n"
-        );
+        let limit = self.connection_limit().map(|it| format!("maxconn {it}")).unwrap_or_default();
+        let options = format!("{protocol} {check} {check_port} {limit}");
+        let server = |(name, address)| format!("server {name} {address} cookie {name} {options}\n");
+        let servers: String = ('a'..).zip(self.upstream_addresses()).map(server).collect();
         let mut text = format!(
             "global
                  maxconn 2000
@@ -151,5 +188,52 @@ impl ProxyConfig {
             );
         }
         text
+    }
+
+    /// Open-source nginx has no active health check, only its default passive one.
+    fn nginx(&self, directory: &Path) -> String {
+        let limit = self.connection_limit().map(|it| format!("max_conns={it}")).unwrap_or_default();
+        let servers: String =
+            self.upstream_addresses().map(|it| format!("server {it} {limit};\n")).collect();
+        let (address, temp_paths) = (self.address, nginx_temp_paths(directory));
+        format!(
+            "daemon off;
+             master_process off;
+             pid nginx.pid;
+             error_log stderr crit;
+             events {{ worker_connections 4096; }}
+             http {{
+                 {temp_paths}
+                 access_log off;
+                 upstream app {{ {servers} }}
+                 server {{
+                     listen {address};
+                     location / {{ proxy_pass http://app; }}
+                 }}
+             }}"
+        )
+    }
+
+    fn caddy(&self) -> String {
+        let mut options = Vec::new();
+        if self.row.has_check {
+            options.push("health_uri /health\nhealth_interval 5s\nhealth_timeout 2s".to_owned());
+        }
+        options.extend(self.check_port().map(|port| format!("health_port {port}")));
+        options.extend(self.connection_limit().map(|it| format!("unhealthy_request_count {it}")));
+        let upstreams = Vec::from_iter(self.upstream_addresses()).join(" ");
+        let (port, options) = (self.address.port(), options.join("\n"));
+        format!(
+            "{{
+                 admin off
+                 auto_https off
+             }}
+             :{port} {{
+                 bind 127.0.0.1
+                 reverse_proxy {upstreams} {{
+                     {options}
+                 }}
+             }}\n"
+        )
     }
 }

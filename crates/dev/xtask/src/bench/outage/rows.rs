@@ -1,13 +1,19 @@
 //! The rows of the table, and Ferrovia's goals.
 
-use super::clients::Counts;
+use std::time::Duration;
 
-pub(super) const ROWS: [Row; 12] = [
+use super::clients::{Counts, Method};
+use super::contenders::Settings;
+
+pub(super) const ROWS: [Row; 15] = [
     Row::new("killed", Failure::Killed, Protocol::Http),
     Row::new("power-off", Failure::PowerOff, Protocol::Http),
     Row::new("frozen", Failure::Frozen, Protocol::Http),
     Row::new("slow", Failure::Slow, Protocol::Http),
     Row::new("errors", Failure::Errors, Protocol::Http),
+    Row::new("resets", Failure::Resets, Protocol::Http),
+    Row::new("restart", Failure::Restart, Protocol::Http),
+    Row::new("spike", Failure::Spike, Protocol::Http).without_check(),
     Row::new("power-off-no-check", Failure::PowerOff, Protocol::Http).without_check(),
     Row::new("power-off-tcp", Failure::PowerOff, Protocol::Tcp),
     Row::new("power-off-tls", Failure::PowerOff, Protocol::Tls),
@@ -32,6 +38,9 @@ pub(super) enum Failure {
     Frozen,
     Slow,
     Errors,
+    Resets,
+    Restart,
+    Spike,
     LossyLink,
 }
 
@@ -44,14 +53,6 @@ pub(super) enum Protocol {
     H2c,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Settings {
-    /// At most a health check.
-    Plain,
-    /// Also the proxy's options for failover.
-    Tuned,
-}
-
 impl Row {
     const fn new(name: &'static str, failure: Failure, protocol: Protocol) -> Self {
         Self { name, failure, protocol, has_check: true }
@@ -61,27 +62,42 @@ impl Row {
         Self { has_check: false, ..self }
     }
 
-    pub(super) fn applies_to(self, settings: Settings) -> bool {
-        settings == Settings::Plain || (self.protocol == Protocol::Http && self.has_check)
+    /// Returns `Post` where a proxy must not hide the failure by sending a request again.
+    pub(super) fn method(self) -> Method {
+        match self.failure {
+            Failure::Resets | Failure::Restart => Method::Post,
+            _ => Method::Get,
+        }
     }
 
-    /// Returns the highest acceptable counts.
-    pub(super) fn goal(self, settings: Settings) -> Option<Counts> {
+    /// Returns how long a client of the fixed rate waits. It outlasts a restart.
+    pub(super) fn timeout(self) -> Duration {
+        Duration::from_secs(if self.failure == Failure::Restart { 8 } else { 5 })
+    }
+
+    /// Returns the worst acceptable counts.
+    pub(super) fn goal(self, settings: Settings) -> Counts {
         let (failed, late) = match (self.failure, settings) {
-            _ if !self.applies_to(settings) => return None,
+            (Failure::Spike, _) => return Counts { served_percent: 80, ..Counts::default() },
             (Failure::Killed | Failure::LossyLink, _) | (Failure::Errors, Settings::Tuned) => {
                 (0, 0)
             }
-            (Failure::PowerOff, Settings::Plain) => (2, 10),
-            (_, Settings::Tuned) => (0, 5),
-            (_, Settings::Plain) => return None,
+            (Failure::Errors | Failure::Resets, _) => (5, 0),
+            // Only the requests in flight may fail. Those that wait for the upstream are late.
+            (Failure::Restart, _) => (5, 800),
+            (Failure::PowerOff | Failure::Frozen | Failure::Slow, Settings::Tuned) => (0, 5),
+            (Failure::PowerOff, _) => (2, 10),
+            (Failure::Frozen | Failure::Slow, _) => (0, 20),
         };
-        Some(Counts { failed, late, ..Counts::default() })
+        Counts { failed, late, ..Counts::default() }
     }
 
-    pub(super) fn format(self, Counts { failed, late, duplicates, moves }: Counts) -> String {
+    pub(super) fn format(self, counts: Counts) -> String {
+        let Counts { failed, late, duplicates, moves, served_percent } = counts;
         match self.failure {
             Failure::LossyLink => format!("{failed} / {duplicates} / {moves}"),
+            Failure::Spike => format!("{served_percent}%"),
+            _ if duplicates > 0 => format!("{failed} + {late}, {duplicates} sent twice"),
             _ => format!("{failed} + {late}"),
         }
     }

@@ -1,64 +1,92 @@
-//! One proxy with its two upstreams.
+//! One proxy with its upstreams.
 
 use std::collections::HashSet;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use testkit::certificates::TestPki;
 use testkit::ports::ReservedPort;
 use testkit::temp_dir::TempDir;
-use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
+use testkit::upstream::{MockReply, MockUpstream, ReplyAction, RequestLog, UpstreamSpec};
 
-use super::clients::{self, CLOSE_PATH, Counts};
+use super::clients::{self, CLOSE_PATH, Counts, Method};
 use super::configuration::ProxyConfig;
-use super::rows::{Failure, Protocol, Row, Settings};
-use crate::compared_proxies::InstalledProxy;
+use super::contenders::Contender;
+use super::rows::{Failure, Protocol, Row};
+use super::spike::{self, BusyApplication};
 use crate::lossy_link;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RESTART_TIME: Duration = Duration::from_secs(5);
 
 pub(super) struct Site<'a> {
     row: Row,
-    proxy: &'a InstalledProxy,
-    settings: Settings,
-    /// The second one fails.
+    contender: Contender<'a>,
+    /// The last one fails.
     upstreams: Vec<MockUpstream>,
-    pub(super) upstream_ports: [u16; 2],
+    /// Replaces them in a spike.
+    _application: Option<BusyApplication>,
+    pub(super) upstream_ports: Vec<u16>,
+    /// Keeps other sockets off the port of an upstream that restarts.
+    _reserved_port: Option<ReservedPort>,
     log: RequestLog,
     directory: TempDir,
 }
 
 impl<'a> Site<'a> {
     /// Starts the upstreams.
-    pub(super) fn create(row: Row, proxy: &'a InstalledProxy, settings: Settings) -> Result<Self> {
+    pub(super) fn create(row: Row, contender: Contender<'a>) -> Result<Self> {
         let (directory, log) = (TempDir::create("outage")?, RequestLog::default());
         let mut pki = TestPki::new(directory.path());
-        let mut start = |name| MockUpstream::start(upstream_spec(name, row), &mut pki, &log);
-        let upstreams = vec![start("a")?, start("b")?];
-        let upstream_ports = [0, 1].map(|index: usize| upstreams[index].address().port());
-        Ok(Self { row, proxy, settings, upstreams, upstream_ports, log, directory })
+        let names: &[&str] = match row.failure {
+            Failure::Spike => &[],
+            Failure::Restart => &["a"],
+            _ => &["a", "b"],
+        };
+        let reserved_port =
+            (row.failure == Failure::Restart).then(ReservedPort::reserve).transpose()?;
+        let port = reserved_port.as_ref().map_or(0, ReservedPort::number);
+        let start = |name: &&str| {
+            MockUpstream::start(UpstreamSpec { port, ..upstream_spec(name, row) }, &mut pki, &log)
+        };
+        let upstreams = names.iter().map(start).collect::<Result<Vec<_>>>()?;
+        let application =
+            (row.failure == Failure::Spike).then(BusyApplication::start).transpose()?;
+        let addresses = upstreams.iter().map(MockUpstream::address);
+        let addresses = addresses.chain(application.as_ref().map(|it| it.address));
+        Ok(Self {
+            row,
+            contender,
+            upstream_ports: addresses.map(|address| address.port()).collect(),
+            upstreams,
+            _application: application,
+            _reserved_port: reserved_port,
+            log,
+            directory,
+        })
     }
 
     /// Starts the proxy, and runs the row's workload.
     pub(super) fn measure(mut self) -> Result<Counts> {
-        let Self { row, proxy, settings, upstream_ports, .. } = self;
+        let (row, Contender { proxy, settings }) = (self.row, self.contender);
         let port = ReservedPort::reserve()?;
-        let (address, name) = (port.address(), proxy.proxy_kind.name());
-        let config = ProxyConfig { row, settings, address, upstream_ports };
+        let address = port.address();
+        let config = ProxyConfig { row, settings, address, upstream_ports: &self.upstream_ports };
         let invocation = config.write(proxy.proxy_kind, &self.directory);
         let mut process = proxy.program.start(invocation, self.directory.path(), None)?;
         let is_ready = || {
             sleep(POLL_INTERVAL);
-            clients::time_request(address).is_some()
+            clients::time_request(address, Method::Get, row.timeout()).is_some()
         };
-        process.await_ready(START_TIMEOUT, is_ready).context(name)?;
+        process.await_ready(START_TIMEOUT, is_ready)?;
         let counts = match row.failure {
             Failure::LossyLink => clients::run_sessions(address),
-            _ => clients::run_fixed_rate(address, || self.fail_upstream()).context(name)?,
+            Failure::Spike => spike::run(address),
+            _ => clients::run_fixed_rate(address, row, || self.fail_upstream())?,
         };
-        process.check_running().context(name)?;
+        process.check_running()?;
         Ok(Counts { duplicates: self.count_duplicate_posts(), ..counts })
     }
 
@@ -70,8 +98,20 @@ impl<'a> Site<'a> {
             Failure::Frozen => self.upstreams[1].set_paused(true),
             Failure::Slow => reply_with(MockReply { delay_ms: 3000, ..MockReply::default() }),
             Failure::Errors => reply_with(MockReply { status: Some(503), ..MockReply::default() }),
-            Failure::LossyLink => {}
+            Failure::Resets => {
+                reply_with(MockReply { action: Some(ReplyAction::Reset), ..MockReply::default() })
+            }
+            Failure::Restart => self.restart_upstream()?,
+            Failure::Spike | Failure::LossyLink => {}
         }
+        Ok(())
+    }
+
+    fn restart_upstream(&mut self) -> Result<()> {
+        self.upstreams.clear();
+        sleep(RESTART_TIME);
+        let spec = UpstreamSpec { port: self.upstream_ports[0], ..upstream_spec("a", self.row) };
+        self.upstreams.push(MockUpstream::start_plaintext(spec, &self.log)?);
         Ok(())
     }
 
