@@ -5,7 +5,9 @@ use std::time::Duration;
 /// The result of a check, from worst to best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckGrade {
-    /// A server error, or no response.
+    /// No server has responded in time. A history ranks it as `Broken`.
+    TimedOut,
+    /// A server error, or another failure.
     #[default]
     Broken,
     /// The server takes no plain `GET`, as with gRPC or WebSocket.
@@ -18,6 +20,7 @@ pub enum CheckGrade {
 pub struct CheckHistory {
     pub latest: CheckGrade,
     pub best: CheckGrade,
+    pub has_timed_out: bool,
     /// Failed checks in a row, and the time of the first.
     pub failure_count: u32,
     pub failing_since_ms: u64,
@@ -25,6 +28,8 @@ pub struct CheckHistory {
 
 impl CheckHistory {
     pub fn record(&mut self, grade: CheckGrade, now_ms: u64) {
+        self.has_timed_out = grade == CheckGrade::TimedOut;
+        let grade = grade.max(CheckGrade::Broken);
         self.latest = grade;
         self.best = self.best.max(grade);
         if self.failure_count == 0 {

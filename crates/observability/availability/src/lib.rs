@@ -8,24 +8,25 @@
 //! - Visitors: `visitor_log.rs` classifies requests, and `visitor_signal.rs` weighs them
 //! - Checks: `check_history.rs`
 //! - One server among its siblings: `server_history.rs`
-//! - Requests that pile up: `backlog.rs`
+//! - Requests without a response: `waits.rs` calls for a check; `silence.rs` covers what none finds
 //! - Whether anyone misses a site that is gone: `regulars.rs`
 //! - The traffic model: `crates/observability/site_status/src/simulation/model.rs`
 
-mod backlog;
 mod check_history;
 mod regulars;
 mod rule;
 mod server_history;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod visitor_log;
 mod visitor_signal;
+mod waits;
 
-pub use self::backlog::Backlog;
 pub use self::check_history::{CheckGrade, CheckHistory};
 pub use self::regulars::{Demand, Regulars};
 pub use self::rule::{CheckSignal, Decision, Signals, decide};
 pub use self::server_history::{ServerHistory, ServerSignals};
 pub use self::visitor_log::{Outcome, Sample, SampledRequest, VisitorLog};
 pub use self::visitor_signal::VisitorSignal;
+pub use self::waits::{Wait, Waits};

@@ -1,12 +1,12 @@
 use telemetry::visits::VisitRequest;
 
-use super::CheckGrade::{Broken, ClientError, Success, Unsupported};
+use super::CheckGrade::{Broken, ClientError, Success, TimedOut, Unsupported};
 use super::*;
 
 /// Repeats each phase's requests every two seconds, for its number of seconds. Returns whether the
 /// site is down at the end. A request is a client, a URL (uppercase for an asset), and a status,
 /// or `?` if it is abandoned after 12 seconds, or `~` if it then succeeds. The URL `*` is always new,
-/// and so is `+`, which has another shape.
+/// and so is `+`, which has another shape. The client `*` is always new too.
 fn is_down(phases: &[(u64, &str)]) -> bool {
     let mut log = VisitorLog::default();
     let mut decision = Decision::default();
@@ -18,7 +18,11 @@ fn is_down(phases: &[(u64, &str)]) -> bool {
             let name = word.as_bytes()[1];
             let url = if matches!(name, b'*' | b'+') { now_ms as u32 } else { name.into() };
             let request = VisitRequest {
-                client: word.as_bytes()[0].into(),
+                client: if word.starts_with('*') {
+                    now_ms as u32
+                } else {
+                    word.as_bytes()[0].into()
+                },
                 url,
                 pattern: url,
                 shape: (name == b'+').into(),
@@ -39,7 +43,7 @@ fn is_down(phases: &[(u64, &str)]) -> bool {
                 server: None,
             });
         }
-        let samples = log.samples(std::iter::empty(), None);
+        let samples = log.samples(None);
         decision =
             decide(&decision, Signals { now_ms, delay_ms: 30_000, samples, ..Signals::default() });
     }
@@ -106,10 +110,12 @@ fn outage_starts_at_50_percent_failed_requests_and_persists_at_33_percent() {
 }
 
 #[test]
-fn hangs_and_404s_are_outage_only_on_previously_working_urls() {
-    assert!(is_down(&[WORKING, (12, ""), (40, "1a?")]));
-    assert!(is_down(&[WORKING, (12, ""), (40, "1a~ 1b~ 1c~")]));
-    assert!(!is_down(&[WORKING, (12, ""), (90, "1a~ 2a?")]));
+fn late_responses_are_no_failures() {
+    assert!(!is_down(&[WORKING, (12, ""), (90, "1/~ 1a~ 2b~ 3c~")]));
+}
+
+#[test]
+fn not_found_is_an_outage_only_on_previously_working_urls() {
     assert!(is_down(&[WORKING, (40, "1a404 1b404 1c404")]));
     assert!(!is_down(&[WORKING, (90, "1a404 1x404 1y404 1z404")]));
 }
@@ -125,6 +131,43 @@ fn callers_that_give_up_on_new_urls_are_an_outage_only_while_nothing_responds() 
     assert!(!is_down(&[WORKING, (60, ""), (10, "1*?"), (30, "")]));
 }
 
+#[test]
+fn hung_api_is_an_outage_although_the_home_page_responds() {
+    assert!(is_down(&[WORKING, (12, ""), (60, "**? *a? 3/200")]));
+    assert!(is_down(&[WORKING, (12, ""), (60, "*a?")]));
+    // The same clients return to a long poll, even to one that has responded before.
+    assert!(!is_down(&[WORKING, (12, ""), (600, "1a? 2a? 3b?")]));
+}
+
+#[test]
+fn users_that_give_up_on_the_home_page_are_an_outage_until_it_responds() {
+    assert!(is_down(&[(60, "1/?")]));
+    assert!(!is_down(&[(60, "1/?"), (2, "2/200")]));
+}
+
+#[test]
+fn requests_are_overdue_at_the_limit_even_if_their_clients_have_left() {
+    let check = |outcome, wait_ms: u64, may_wait, expected: Option<u64>| {
+        let mut waits = Waits::default();
+        let visit = SampledRequest {
+            request: VisitRequest { may_wait, ..VisitRequest::default() },
+            outcome,
+            server: None,
+            started_ms: 1000,
+            ended_ms: 1000 + wait_ms,
+            is_counterexample: false,
+        };
+        waits.record(&visit, 10_000);
+        assert_eq!(waits.recent(12_000).next().map(|wait| wait.overdue_ms), expected);
+        assert_eq!(waits.recent(60_000).count(), 0);
+    };
+    check(Outcome::Waiting, 9000, false, None);
+    check(Outcome::Waiting, 10_000, false, Some(11_000));
+    check(Outcome::Waiting, 10_000, true, None);
+    check(Outcome::Abandoned, 500, false, None);
+    check(Outcome::Abandoned, 3000, false, Some(11_000));
+}
+
 fn checked(grades: &[CheckGrade], signals: Signals) -> Decision {
     let mut history = CheckHistory::default();
     grades.iter().for_each(|grade| history.record(*grade, 0));
@@ -136,6 +179,7 @@ fn successful_traffic_overrides_failing_probe_only_if_probe_never_passed() {
     let visited = || Signals { has_served: true, ..Signals::default() };
     assert_eq!(checked(&[Broken; 3], visited()).check, CheckSignal::Outranked);
     assert_eq!(checked(&[Broken; 3], Signals::default()).check, CheckSignal::Failing);
+    assert_eq!(checked(&[TimedOut; 3], visited()).check, CheckSignal::Outranked);
     assert_eq!(checked(&[Unsupported; 3], Signals::default()).check, CheckSignal::Unsupported);
     assert_eq!(checked(&[Success, Broken, Broken], visited()).check, CheckSignal::Retrying);
     assert_eq!(

@@ -77,11 +77,6 @@ pub(crate) fn weigh(all: &[Sample], context: &Context) -> VisitorSignal {
 
 /// Leaves only failures, and the successes that speak against them.
 fn retain_evidence(samples: &mut Vec<Sample>) {
-    if is_widespread(samples.iter().filter(|sample| sample.class == Class::Stalled)) {
-        for sample in samples.iter_mut().filter(|sample| sample.class == Class::Stalled) {
-            sample.class = Class::Regression;
-        }
-    }
     let is_widespread = is_widespread(
         samples
             .iter()
@@ -232,9 +227,7 @@ impl<'a> Window<'a> {
         // A user who reloads one broken page gives up after a few attempts.
         let is_reload = self.is_uniform(client)
             && self.is_uniform(url)
-            && self.failures().all(|sample| {
-                sample.request.is_read && !sample.request.is_home && sample.class != Class::Stalled
-            });
+            && self.failures().all(|sample| sample.request.is_read && !sample.request.is_home);
         if self.failures().all(|sample| sample.class == Class::BadUrl)
             && !is_widespread(self.failures())
         {

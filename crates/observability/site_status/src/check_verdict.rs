@@ -256,6 +256,9 @@ pub(crate) fn grade(
         _ => false,
     };
     if verdict.state == State::Error {
+        if has_timed_out(report) {
+            return Some(CheckGrade::TimedOut);
+        }
         let is_understood =
             !report.auth_failures.is_empty() || !report.outcomes.iter().any(is_unsupported);
         return Some(if is_understood { CheckGrade::Broken } else { CheckGrade::Unsupported });
@@ -273,6 +276,14 @@ pub(crate) fn grade(
         }
     });
     grades.max()
+}
+
+/// Returns `true` if a server has taken the request, and no primary server has responded in time.
+fn has_timed_out(report: &SiteCheckReport) -> bool {
+    let mut primaries = report.outcomes.iter().filter(|outcome| !outcome.is_standby);
+    let is_timeout = |error: &ProxyError| error.status() == 504 && !is_unreachable(error);
+    primaries.clone().all(|outcome| outcome.result.is_err())
+        && primaries.any(|outcome| outcome.result.as_ref().is_err_and(is_timeout))
 }
 
 /// Returns `true` if the application asks for a login or limits the rate, which it may begin to do.

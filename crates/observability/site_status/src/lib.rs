@@ -10,7 +10,7 @@
 //! - Sites and their routers: `site_index.rs`; `site_routes.rs` finds the routers that win
 //! - Checks: `site_check.rs` sends the requests, `check_verdict.rs` judges them, `monitor.rs`
 //!   repeats them, and `probes.rs` keeps the results
-//! - Visitors: `visitors.rs`, `visit_outcome.rs`
+//! - Visitors: `visitors.rs`, `visit_outcome.rs`; `wait_checks.rs` checks a site at which they wait
 //! - Outages: `evaluator/request_path.rs` and `tcp_services.rs` call the crate `availability`
 //! - Input for alerts: `health_step.rs` takes the evidence and the time, and runs
 //!   `health_evaluation.rs`; for single servers, `health_evaluation/servers.rs`
@@ -52,6 +52,7 @@ mod upstream;
 mod verdict;
 mod visit_outcome;
 mod visitors;
+mod wait_checks;
 
 pub use self::access::SiteAccess;
 pub use self::certificate::{CertificateStatus, issuer};

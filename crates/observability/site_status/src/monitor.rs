@@ -15,6 +15,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, sleep_until};
 
 use crate::health_step::{Evidence, HealthTracker};
+use crate::lock;
 use crate::moment::Moment;
 use crate::probes::StatusProbes;
 use crate::service_tree::reachable_balancers;
@@ -24,6 +25,7 @@ use crate::site_index::{Site, SiteIndex, has_monitored_site, is_monitored};
 use crate::site_routes::CHECKED_ROUTERS_MAX;
 use crate::tcp_services;
 use crate::upstream::{CHECKED_SERVERS_MAX, connect_probes};
+use crate::wait_checks::WaitingRouters;
 
 /// The background work behind the status of sites. It needs neither the API nor a reader.
 #[derive(Clone)]
@@ -147,6 +149,7 @@ impl SiteMonitor {
             tokio::select! {
                 changed = self.state.changed() => if changed.is_err() { return },
                 () = self.probes.checked.notified() => {}
+                () = self.probes.visitors.began_waiting.notified() => {}
                 () = sleep_until(next.unwrap_or(round_end).into()), if next.is_some() => {}
             }
         }
@@ -249,27 +252,40 @@ impl SiteMonitor {
     }
 }
 
-/// Lists the monitored sites, and others until an operator's failed check passes.
+/// Lists the monitored sites, and others while their visitors wait or their last check has failed.
 pub(crate) fn schedule(
     probes: &StatusProbes,
     state: &Arc<ControlPlaneState>,
     start: Instant,
     now: Moment,
 ) -> Schedule {
-    if !has_monitored_site(state) && !probes.has_failed_check() && !probes.has_check_settings() {
+    let waiting = WaitingRouters::new(&probes.visitors, state, now.instant);
+    if waiting.is_empty()
+        && !has_monitored_site(state)
+        && !probes.has_failed_check()
+        && !probes.has_check_settings()
+    {
         return Schedule::default();
     }
     let (index, interval) = (
         probes.site_index_at(state, now),
         bounded(state.static_configuration.site_checks.interval),
     );
+    let check_for_waits = |site: &Site| {
+        let overdue_at = probes.visitors.to_instant(waiting.overdue_ms(site)?);
+        Some(lock(&probes.wait_checks).next_check(&site.hostname, overdue_at, interval))
+    };
     let next_check = |site: &Site| {
-        let Some(last) = probes.last_check(&site.hostname) else {
-            return site.is_monitored.then_some(start + CHECK_SPACING);
+        let last = match probes.last_check(&site.hostname) {
+            Some(last) if site.is_monitored || last.retry_delay().is_some() => last,
+            None if site.is_monitored => return Some(start + CHECK_SPACING),
+            _ => return check_for_waits(site),
         };
+        // A check for waits keeps only some of its results, so it never looks current.
+        let is_outdated =
+            probes.has_own_checks(site) && !last.is_current(index.routes(site, state));
         let delay = match last.retry_delay() {
-            None if !site.is_monitored => return None,
-            _ if !last.is_current(index.routes(site, state)) => CHANGE_DELAY,
+            _ if is_outdated => CHANGE_DELAY,
             None => interval,
             // Ahead of any backlog, which would delay the alert.
             Some(delay)

@@ -26,6 +26,7 @@ use crate::site_index::{Site, SiteIndex};
 use crate::unused_sites::CompleteProviders;
 use crate::verdict::Verdict;
 use crate::visitors::Visitors;
+use crate::wait_checks::{WaitCheckLog, WaitingRouters};
 use crate::{dns, lock};
 
 /// Runs the status probes, and keeps their results across reloads.
@@ -34,6 +35,7 @@ pub struct StatusProbes {
     /// The index of the most recently used state.
     index: Mutex<(Weak<ControlPlaneState>, Arc<SiteIndex>)>,
     checks: Mutex<HashMap<String, Arc<CheckResult>>>,
+    pub(crate) wait_checks: Mutex<WaitCheckLog>,
     pub(crate) visitors: Visitors,
     settings: Mutex<SiteChecks>,
     /// Wakes the scheduler after an operator's check.
@@ -168,6 +170,7 @@ impl StatusProbes {
             );
             *known = (Arc::downgrade(state), Arc::new(SiteIndex::new(state, &settings, failures)));
             self.visitors.retain_hostnames(|hostname| known.1.site(hostname).is_some());
+            lock(&self.wait_checks).retain_hostnames(|hostname| known.1.site(hostname).is_some());
             lock(&self.dns_results).retain(|hostname, _| known.1.site(hostname).is_some());
             lock(&self.checks).retain(|hostname, _| known.1.site(hostname).is_some());
         }
@@ -208,18 +211,48 @@ impl StatusProbes {
         let Some(runner) = self.runner.get() else { return };
         self.used_sites().insert(&site.hostname);
         let start = clock();
-        let checker = SiteChecker::new(runner, state, index.routes(site, state), trigger, clock);
+        let routes = index.routes(site, state);
+        let checker = SiteChecker::new(runner, state, routes, trigger, clock);
         let previous = self.last_check(&site.hostname);
+        let has_own_checks = self.has_own_checks(site);
+        let is_for_waits = trigger == CheckTrigger::Schedule && !has_own_checks;
+        let waiting =
+            is_for_waits.then(|| WaitingRouters::new(&self.visitors, state, start.instant));
         let start_ms = self.visitors.to_ms(start.instant);
-        let Some(routers) = checker.run(previous.as_deref(), start_ms).await else { return };
+        let Some(mut routers) = checker.run(previous.as_deref(), start_ms).await else { return };
+        if let Some(waiting) = waiting {
+            waiting.retain_confirmed(&mut routers, (site, routes), previous.as_deref());
+        }
         let (mut checks, end) = (lock(&self.checks), clock());
         let previous = checks.get(&site.hostname);
         // A slow check must not replace one that began later.
         if previous.is_some_and(|it| (start.wall..end.wall).contains(&it.started)) {
             return;
         }
+        let was_failing = previous.is_some_and(|check| check.retry_delay().is_some());
+        // An operator's check amid timeouts does not change what their repeats have to show.
+        if is_for_waits || was_failing && !has_own_checks {
+            lock(&self.wait_checks).record(&site.hostname, end.instant);
+        }
+        if is_for_waits && routers.is_empty() {
+            // The timeouts have ended, but the result of an operator's passed check stays.
+            if was_failing {
+                checks.remove(&site.hostname);
+            }
+            return;
+        }
         let result = CheckResult { routers, finished_at: end.instant, started: start.wall };
         checks.insert(site.hostname.clone(), Arc::new(result));
+    }
+
+    /// Returns `true` if a site is monitored, or an operator's check of it has failed. Other sites
+    /// are checked only because their visitors wait.
+    pub(crate) fn has_own_checks(&self, site: &Site) -> bool {
+        site.is_monitored
+            || self.last_check(&site.hostname).is_some_and(|check| {
+                check.retry_delay().is_some()
+                    && !lock(&self.wait_checks).has_started(&site.hostname, &check)
+            })
     }
 
     pub(crate) fn last_check(&self, hostname: &str) -> Option<Arc<CheckResult>> {
@@ -277,6 +310,7 @@ impl Default for StatusProbes {
             runner: OnceLock::new(),
             index: Mutex::default(),
             checks: Mutex::default(),
+            wait_checks: Mutex::default(),
             checked: Notify::new(),
             visitors: Visitors::new(Instant::now()),
             settings: Mutex::default(),

@@ -196,7 +196,7 @@ pub(crate) fn has_monitored_site(state: &ControlPlaneState) -> bool {
     state.runtime.routers.values().any(|info| is_monitored(state, &info.router))
 }
 
-fn monitored_sites(state: &ControlPlaneState) -> MonitoredSites {
+pub(crate) fn monitored_sites(state: &ControlPlaneState) -> MonitoredSites {
     state.static_configuration.site_checks.sites.known().unwrap_or(MonitoredSites::Marked)
 }
 

@@ -81,20 +81,11 @@ pub(crate) fn failure_verdict(
         Some(VisitResult::ProxyError(reason)) => {
             (Code::UpstreamFailing, reason.as_str().to_owned())
         }
-        _ => (Code::UpstreamFailing, "they wait far longer than usual".to_owned()),
+        _ => (Code::UpstreamFailing, "their clients give up waiting".to_owned()),
     };
     Verdict::new(state, code, format!("{percent}% of the latest requests fail: {example}."))
         .with_fix("See Requests, and the application's log.")
         .with_object(ObjectKind::Routers, router)
-}
-
-pub(crate) fn backlog_verdict() -> Verdict {
-    Verdict::new(
-        State::Warning,
-        Code::UpstreamFailing,
-        "More and more requests wait, and none gets a response.",
-    )
-    .with_fix("Check whether the application hangs.")
 }
 
 /// The middlewares that deny requests with a status of the operator's choice. They mark a 5xx

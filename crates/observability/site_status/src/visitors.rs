@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
-use availability::{Backlog, Decision, Outcome, Sample, SampledRequest, Signals, VisitorLog};
+use availability::{Decision, Outcome, Sample, SampledRequest, Signals, VisitorLog, Wait, Waits};
 use control::ControlPlaneState;
 use telemetry::visits::{Visit, VisitFeed, VisitResult, VisitSubject};
 use tokio::sync::Notify;
@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use crate::lock;
 use crate::missed_routers::{Demands, MissedRouters};
 use crate::moment::Moment;
+use crate::site_check::bounded;
 use crate::visit_outcome::{is_maintenance_page, to_outcome};
 
 /// By subject and hostname.
@@ -20,6 +21,8 @@ pub(crate) type Decisions = HashMap<(VisitSubject, String), Decision>;
 pub(crate) struct Visitors {
     pub(crate) feed: Arc<VisitFeed>,
     pub(crate) arrived: Arc<Notify>,
+    /// Wakes the scheduler of checks when visitors begin to wait.
+    pub(crate) began_waiting: Notify,
     /// The origin of the rule's times.
     epoch: Instant,
     table: Mutex<Table>,
@@ -39,8 +42,7 @@ struct SubjectState {
     log: VisitorLog,
     in_flight: Vec<Arc<Visit>>,
     details: VisitorDetails,
-    last_response_at: Option<Instant>,
-    stuck_servers: Vec<u64>,
+    waits: Waits,
     /// By hostname, which is empty for a subject without one.
     decisions: Vec<(String, Decision)>,
 }
@@ -51,7 +53,6 @@ pub(crate) struct VisitorDetails {
     pub(crate) last_failure: Option<VisitResult>,
     /// Whether the last visitor got a maintenance page.
     pub(crate) is_in_maintenance: bool,
-    pub(crate) backlog: Backlog,
 }
 
 impl SubjectState {
@@ -62,26 +63,6 @@ impl SubjectState {
     fn position(&self, hostname: &str) -> Result<usize, usize> {
         self.decisions.binary_search_by(|(name, _)| name.as_str().cmp(hostname))
     }
-
-    fn update_backlog(&mut self, now_ms: u64) {
-        let heads = self.in_flight.iter().filter_map(|visit| visit.head.get());
-        let responses = heads.filter(|(_, result)| {
-            matches!(result, VisitResult::Upstream(_) | VisitResult::Local(_))
-        });
-        let latest = responses.map(|(time, _)| *time).max();
-        if latest > self.last_response_at {
-            self.last_response_at = latest;
-            self.details.backlog = Backlog::default();
-            self.stuck_servers = Vec::new();
-        }
-        let waiting = self.in_flight.iter().filter(|visit| {
-            visit.head.get().is_none() && Some(visit.started_at) > self.last_response_at
-        });
-        self.details.backlog.update(waiting.clone().count(), now_ms);
-        if self.details.backlog.is_stuck() {
-            self.stuck_servers = waiting.filter_map(|visit| visit.server()).collect();
-        }
-    }
 }
 
 impl Visitors {
@@ -89,7 +70,7 @@ impl Visitors {
         let arrived = Arc::new(Notify::new());
         let waker = Arc::clone(&arrived);
         let feed = Arc::new(VisitFeed::new(move || waker.notify_one()));
-        Self { feed, arrived, epoch, table: Mutex::default() }
+        Self { feed, arrived, began_waiting: Notify::new(), epoch, table: Mutex::default() }
     }
 
     pub(crate) fn to_ms(&self, time: Instant) -> u64 {
@@ -121,6 +102,7 @@ impl Visitors {
             subjects.entry(visit.subject.clone()).or_default().in_flight.push(visit);
         }
         for subject in subjects.values_mut() {
+            self.record_waits(subject, state, now);
             *has_new_failure |= self.advance(subject, missed, state, now);
         }
         let delay_ms = state.static_configuration.alerts.delay.as_std().as_millis() as u64;
@@ -134,7 +116,7 @@ impl Visitors {
         Arc::clone(&lock(&self.table).demands)
     }
 
-    /// Returns `true` if a request has failed or was overdue since the last call.
+    /// Returns `true` if a request has failed since the last call.
     pub(crate) fn take_news(&self) -> bool {
         std::mem::take(&mut lock(&self.table).has_new_failure)
     }
@@ -162,7 +144,7 @@ impl Visitors {
         let (table, unvisited) = (lock(&self.table), SubjectState::default());
         let has_probe_result = signals.check.is_some() || signals.is_unreachable;
         let state = table.subjects.get(subject).or(has_probe_result.then_some(&unvisited))?;
-        let samples = state.log.samples(self.waiting(&state.in_flight, now), host);
+        let samples = state.log.samples(host);
         let previous = state.decision(hostname).unwrap_or_default();
         let signals = Signals { now_ms: self.to_ms(now), samples, ..signals };
         Some((availability::decide(&previous, signals), state.details.clone()))
@@ -186,16 +168,19 @@ impl Visitors {
         }
     }
 
-    pub(crate) fn samples(&self, subject: &VisitSubject, now: Instant) -> Vec<Sample> {
+    pub(crate) fn samples(&self, subject: &VisitSubject) -> Vec<Sample> {
         let table = lock(&self.table);
-        let Some(state) = table.subjects.get(subject) else { return Vec::new() };
-        state.log.samples(self.waiting(&state.in_flight, now), None)
+        table.subjects.get(subject).map(|state| state.log.samples(None)).unwrap_or_default()
     }
 
-    /// Returns the IDs of the servers at which requests have piled up since the last response.
-    pub(crate) fn stuck_servers(&self, subject: &VisitSubject) -> Vec<u64> {
+    /// Returns the recent waits of the routers that have any.
+    pub(crate) fn waits(&self, now: Instant) -> HashMap<VisitSubject, Vec<Wait>> {
         let table = lock(&self.table);
-        table.subjects.get(subject).map(|state| state.stuck_servers.clone()).unwrap_or_default()
+        let waiting = table.subjects.iter().filter_map(|(subject, state)| {
+            let waits = Vec::from_iter(state.waits.recent(self.to_ms(now)));
+            (!waits.is_empty()).then(|| (subject.clone(), waits))
+        });
+        waiting.collect()
     }
 
     pub(crate) fn stored_decision(
@@ -206,7 +191,24 @@ impl Visitors {
         lock(&self.table).subjects.get(subject)?.decision(hostname)
     }
 
-    /// Returns `true` if a request has failed or is overdue.
+    fn record_waits(&self, subject: &mut SubjectState, state: &ControlPlaneState, now: Instant) {
+        let limit = bounded(state.static_configuration.site_checks.timeout) * OVERDUE_TIMEOUTS;
+        subject.waits.evict(self.to_ms(now));
+        for visit in &subject.in_flight {
+            let request = match visit.head.get() {
+                None => self.to_sampled(visit, Outcome::Waiting, now),
+                Some((time, result)) => {
+                    let Some(outcome) = to_outcome(state, &visit.subject, result) else { continue };
+                    self.to_sampled(visit, outcome, *time)
+                }
+            };
+            if subject.waits.record(&request, limit.as_millis() as u64) {
+                self.began_waiting.notify_one();
+            }
+        }
+    }
+
+    /// Returns `true` if a request has failed.
     fn advance(
         &self,
         subject: &mut SubjectState,
@@ -214,14 +216,13 @@ impl Visitors {
         state: &ControlPlaneState,
         now: Instant,
     ) -> bool {
-        subject.update_backlog(self.to_ms(now));
         let SubjectState { log, in_flight, details, .. } = subject;
         let is_over = |visit: &mut Arc<Visit>| {
             Arc::get_mut(visit).is_some()
                 || visit.started_at + WAIT_MAX < now
                 || visit.head.get().is_some_and(|(time, _)| *time + BODY_WAIT_MAX < now)
         };
-        let mut has_failure = details.backlog.is_growing();
+        let mut has_failure = false;
         for visit in Vec::from_iter(in_flight.extract_if(.., is_over)) {
             let Some((time, head)) = visit.head.get() else { continue };
             let result = visit.late_failure.get().unwrap_or(head);
@@ -244,16 +245,7 @@ impl Visitors {
         in_flight.drain(..in_flight.len().saturating_sub(IN_FLIGHT_MAX));
         in_flight.shrink_to_fit();
         log.evict(self.to_ms(now));
-        has_failure || self.waiting(in_flight, now).any(|request| log.classify(&request).is_some())
-    }
-
-    fn waiting(
-        &self,
-        in_flight: &[Arc<Visit>],
-        now: Instant,
-    ) -> impl Iterator<Item = SampledRequest> {
-        let unanswered = in_flight.iter().filter(|visit| visit.head.get().is_none());
-        unanswered.map(move |visit| self.to_sampled(visit, Outcome::Waiting, now))
+        has_failure
     }
 
     fn to_sampled(&self, visit: &Visit, outcome: Outcome, end: Instant) -> SampledRequest {
@@ -272,6 +264,8 @@ impl Visitors {
 /// A response whose body takes longer counts by its status.
 const BODY_WAIT_MAX: Duration = Duration::from_secs(25);
 const WAIT_MAX: Duration = Duration::from_secs(600);
-const IN_FLIGHT_MAX: usize = Backlog::COUNT_MAX;
+const IN_FLIGHT_MAX: usize = 256;
+/// A request is overdue after this multiple of `siteChecks.timeout`.
+const OVERDUE_TIMEOUTS: u32 = 2;
 /// Differs from that of successful TCP connections.
 const UNKNOWN_PATTERN: u32 = 1;

@@ -5,6 +5,8 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use testkit::browser::Browser;
+use testkit::upstream::{MockReply, MockUpstream, ReplyAction, RequestLog, UpstreamSpec};
+use testkit::wait::eventually_within;
 
 use super::*;
 
@@ -14,7 +16,10 @@ fn failed_requests_trigger_outage_alerts_but_denials_do_not() {
     broken.respond_with(500);
     let [closed, database] = reserve_ports();
     let frozen = TcpListener::bind("127.0.0.1:0").expect("a listener");
-    let patch = json!({"siteChecks": null, "entryPoints": {"db": {"address": database.address()}}});
+    let patch = json!({
+        "siteChecks": {"sites": "marked", "timeout": "1s"},
+        "entryPoints": {"db": {"address": database.address()}},
+    });
     let node = Node::start(&upstream, webhook(&hook), patch);
     let routes = "
 http:
@@ -49,7 +54,7 @@ tcp:
     let _client = TcpStream::connect(database.address()).expect("a connection");
     let expected =
         ["Site hung", "Site redis", "Site crowdsec", "Router tenants@file", "TCP service db@file"];
-    eventually("all outages are reported", || {
+    eventually_within("all outages are reported", Duration::from_secs(60), || {
         for host in ["office", "disabled", "redis", "crowdsec", "tenant"] {
             get(web, host, "/");
         }
@@ -65,6 +70,49 @@ tcp:
         let (_, site) = post(node.ports[1].address(), &format!("sites/{name}/check"), &json!({}));
         assert_eq!(site["request"]["code"], "requests-failing", "{site}");
     }
+}
+
+#[test]
+fn waiting_visitors_start_a_check_and_only_its_timeouts_raise_an_alert() {
+    let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
+    let log = RequestLog::default();
+    let poll = MockReply {
+        path: Some("/poll".to_owned()),
+        action: Some(ReplyAction::Stall),
+        ..MockReply::default()
+    };
+    let no_page = MockReply { status: Some(500), ..MockReply::default() };
+    let spec = UpstreamSpec { reply: vec![poll, no_page], ..UpstreamSpec::default() };
+    let [chat, app] = [spec, UpstreamSpec::default()]
+        .map(|spec| MockUpstream::start_plaintext(spec, &log).expect("an upstream"));
+    let patch = json!({"siteChecks": {"sites": "marked", "timeout": "1s"}});
+    let node = Node::start(&upstream, webhook(&hook), patch);
+    let service = |it: &MockUpstream| json!({"loadBalancer": {"servers": [{"url": format!("http://{}", it.address())}]}});
+    let routes = json!({"http": {
+        "routers": {
+            "app": {"rule": "Host(`app`)", "service": "app"},
+            "chat": {"rule": "Host(`chat`)", "service": "chat"},
+            "events": {"rule": "Host(`events`) && Path(`/poll`)", "service": "chat"},
+        },
+        "services": {"app": service(&app), "chat": service(&chat)},
+    }});
+    node.directory.replace("dynamic/more.yml", routes.to_string());
+    let web = node.ports[0].address();
+    eventually("the application serves", || get(web, "app", "/").0 == "200");
+
+    app.set_paused(true);
+    let _visitors = ["app", "chat", "events"].map(|host| {
+        let mut visitor = TcpStream::connect(web).expect("a connection");
+        write!(visitor, "GET /poll?token=a HTTP/1.1\r\nHost: {host}\r\n\r\n").expect("a request");
+        visitor
+    });
+    eventually_within("the alert", Duration::from_secs(60), || hook.has_received("is down"));
+    app.set_paused(false);
+    hook.expect(&["Site app is down", "Site app has recovered"]);
+
+    let requests = log.wait_and_take(0, Duration::ZERO);
+    assert!(chat.request_count() > 2, "the long polls have started no check");
+    assert_eq!(requests.iter().filter(|it| it.path().contains("token")).count(), 3);
 }
 
 #[test]

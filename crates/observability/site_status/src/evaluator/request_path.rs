@@ -16,7 +16,7 @@ use crate::lock;
 use crate::site_index::Site;
 use crate::upstream::{CHECK_RESULT_TTL, PoolMember, health_checked_servers};
 use crate::verdict::{ObjectKind, State, Verdict};
-use crate::visit_outcome::{backlog_verdict, failure_verdict};
+use crate::visit_outcome::failure_verdict;
 use crate::visitors::VisitorDetails;
 
 /// A router's result in the last check.
@@ -83,9 +83,6 @@ impl StatusEvaluator<'_> {
         let known = all.iter().chain(&router.config_problem).map(|verdict| verdict.state).max();
         let visitors = self.visitor_verdict(router, &decision, &details);
         all.extend(visitors.filter(|verdict| Some(verdict.state) > known).map(Arc::new));
-        if details.backlog.is_growing() && !all.iter().any(|verdict| verdict.is_problem()) {
-            all.push(Arc::new(backlog_verdict()));
-        }
         let needs_auth = !router.is_https_redirect
             && router.descendants.is_empty()
             && self.has_middleware(router, Middleware::needs_auth_service);

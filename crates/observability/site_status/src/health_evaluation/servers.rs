@@ -19,7 +19,6 @@ use crate::site_check::ServerResult;
 use crate::site_health::SiteHealth;
 use crate::upstream::PoolMember;
 use crate::verdict::{State, Verdict};
-use crate::visit_outcome::backlog_verdict;
 
 /// By subject, router and server ID. A server that has never failed has no entry.
 pub(super) type ServerHistories = HashMap<(String, String, u64), ServerHistory>;
@@ -36,7 +35,6 @@ pub(super) struct ServerGroup<'a> {
 #[derive(Default)]
 struct ServerEvidence<'a> {
     samples: Vec<Sample>,
-    stuck: Vec<u64>,
     failed_checks: &'a [ServerResult],
 }
 
@@ -50,10 +48,8 @@ impl HealthEvaluation<'_> {
             if router.is_https_redirect {
                 return;
             }
-            evidence.stuck = probes.visitors.stuck_servers(&router.subject());
             if servers.len() > 1 {
-                evidence.samples =
-                    probes.visitors.samples(&router.subject(), self.status.now.instant);
+                evidence.samples = probes.visitors.samples(&router.subject());
             }
             let result =
                 check.iter().flat_map(|check| &check.routers).find(|it| it.router == router.name);
@@ -142,10 +138,10 @@ impl HealthEvaluation<'_> {
                 .iter()
                 .any(|it| it.is_problem() && it.code.aspect() == Aspect::Upstream);
         let check = evidence.failed_checks.iter().find(|result| result.id == endpoint.id);
-        let probe_failure = match check.filter(|result| !result.history.awaits_retry()) {
-            _ if is_unreachable => Some(verdict.clone()),
-            Some(result) => Some(result.verdict.clone()),
-            None => evidence.stuck.contains(&endpoint.id).then(backlog_verdict),
+        let probe_failure = if is_unreachable {
+            Some(verdict.clone())
+        } else {
+            check.filter(|result| !result.history.awaits_retry()).map(|it| it.verdict.clone())
         };
         let now_ms = self.status.probes.visitors.to_ms(now.instant);
         let (failure_bits, stage) = endpoint.outcomes.export();

@@ -31,7 +31,7 @@ pub(super) struct Deployment {
 impl Deployment {
     pub(super) fn new(site: &Site) -> Self {
         let yaml = |text: String| parse(&text, "shop.yml", FileFormat::Yaml).expect("YAML");
-        let checked = if site.check.is_some() { "all" } else { "none" };
+        let checked = if site.check.is_some() { "all" } else { "marked" };
         let settings = yaml(format!(
             "{{entryPoints: {{web: {{address: ':80'}}}}, siteChecks: {{sites: {checked}}}}}"
         ));

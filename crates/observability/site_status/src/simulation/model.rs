@@ -17,6 +17,8 @@ pub(super) enum Fault {
     /// The same, and `/` works too, so a check passes.
     ApiErrors,
     Hang,
+    /// Responses take ever longer, until no visitor waits for one.
+    Slowdown,
     /// A middleware's service is down.
     Dependency,
     NotFound,
@@ -71,10 +73,11 @@ impl Site {
             Fault::PageErrors,
             Fault::ApiErrors,
             Fault::Hang,
+            Fault::Slowdown,
             Fault::Dependency,
             Fault::NotFound,
         ];
-        let fault = pick(random, &faults[..if is_api { 6 } else { 7 }]);
+        let fault = pick(random, &faults[..if is_api { 7 } else { 8 }]);
         let mut site = Self {
             rate,
             page_count: if is_api { pick(random, &[1, 10]) } else { random.u32(5..200) },
@@ -137,6 +140,13 @@ impl Site {
         let own =
             self.canary_outage.as_ref().filter(|(period, _)| is_canary && period.contains(&time));
         self.fault(time).or(own.map(|(period, fault)| (*fault, period.end)))
+    }
+
+    /// Returns the seconds that a slowdown adds to a response. It grows by one every two seconds.
+    pub(super) fn slowdown(&self, time: u64) -> u64 {
+        self.outage
+            .as_ref()
+            .map_or(0, |(period, _)| ((time - period.start) / 2).min(period.end - time))
     }
 
     /// Returns `true` if its visitors ask for `/`, as browsers do.
@@ -258,6 +268,12 @@ impl Site {
             }
             Some((Fault::Refused | Fault::Dependency, _)) => (Outcome::Undelivered, 1),
             Some((Fault::NotFound, _)) => (Outcome::Status(404), 5),
+            Some((Fault::Slowdown, _)) if timeout < self.slowdown(time) => {
+                (Outcome::Abandoned, timeout * 1000)
+            }
+            Some((Fault::Slowdown, _)) => {
+                (Outcome::Status(status), self.slowdown(time) * 1000 + wait_ms)
+            }
             Some((Fault::Hang, end)) if time + timeout < end => {
                 (Outcome::Abandoned, timeout * 1000)
             }

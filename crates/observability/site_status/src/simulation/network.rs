@@ -118,6 +118,15 @@ impl<'a> Network<'a> {
                     end = until.min(time + CHECK_TIMEOUT);
                     if end == until { Ok(usual) } else { Err(ReasonCode::UpstreamReadTimeout) }
                 }
+                Some((Fault::Slowdown, _)) => {
+                    let wait = self.site.slowdown(time);
+                    end = time + wait.min(CHECK_TIMEOUT);
+                    if wait <= CHECK_TIMEOUT {
+                        Ok(usual)
+                    } else {
+                        Err(ReasonCode::UpstreamReadTimeout)
+                    }
+                }
                 Some((Fault::Refused, _)) => Err(ReasonCode::ConnectRefused),
                 Some((Fault::Errors | Fault::PageErrors, _)) => {
                     Ok(StatusCode::INTERNAL_SERVER_ERROR)

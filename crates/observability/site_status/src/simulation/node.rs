@@ -92,6 +92,9 @@ impl<'a> Node<'a> {
         self.run_check(time, now);
         if time.is_multiple_of(2) {
             self.run_round(time, now);
+            if self.probes.visitors.began_waiting.notified().now_or_never().is_some() {
+                self.plan_check(now);
+            }
         }
         if time.is_multiple_of(5) && time < self.poll_until {
             self.poll(time, now);
