@@ -91,12 +91,20 @@ fn unknown_command(name: &str, topics: &[&str]) -> UsageError {
 
 fn unknown_subcommand(group: &Command, word: Option<&String>) -> String {
     let names: Vec<_> = group.subcommands.iter().map(|command| command.name).collect();
-    let nearest = word.and_then(|word| nearest_word(word, names.iter().copied()));
+    let nearest = word.and_then(|word| {
+        // By spelling, `undrain` is nearest to its opposite.
+        let synonyms = RESUME_WORDS.iter().filter(|_| RESUME_WORDS.contains(&word.as_str()));
+        let synonym = synonyms.copied().find(|it| names.contains(it));
+        synonym.or_else(|| nearest_word(word, names.iter().copied()))
+    });
     match word.zip(nearest) {
         Some((word, nearest)) => format!("unknown subcommand {word:?} (did you mean {nearest:?}?)"),
         None => format!("expected a subcommand: {}", names.join(", ")),
     }
 }
+
+/// Words for ending a drain. Nodes and machines each have one of them as a subcommand.
+const RESUME_WORDS: [&str; 4] = ["resume", "undrain", "uncordon", "ready"];
 
 #[cfg(test)]
 mod tests;
