@@ -161,6 +161,11 @@ impl<'a> CertificateVerdicts<'a> {
             let cause = "The certificate depends on on-demand TLS.";
             return Verdict::new(State::Unchecked, Code::CertificateOnDemand, cause);
         }
+        // `ferrovia proxy` promises no more than that for a hostname that no CA would certify.
+        if resolver.is_empty() && self.state.providers.iter().any(|it| &*it.name == "command") {
+            let cause = "The certificate is self-signed. Browsers show a warning.";
+            return Verdict::new(State::Unchecked, Code::CertificateSelfSigned, cause);
+        }
         let cause = "No certificate matches the hostname, so browsers reject the connection.";
         let verdict = Verdict::new(State::Error, Code::CertificateMissing, cause);
         match resolver {
