@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use alerting::{
     AlertKey, AlertKind, AlertSource, Condition, Dismissals, EmptiedServices, LocalReport,
-    MessageView, OpenAlerts, Problem, SiteChecks,
+    MessageView, OpenAlerts, Problem, RecoveryView, SiteChecks,
 };
 use config::{Cause, Diagnostic};
 use control::{ControlPlaneState, IssuanceStatus, ManagedCertificateStatus};
@@ -106,6 +106,10 @@ impl AlertSource for NodeAlertSource {
 
     fn record(&self, message: &MessageView) {
         self.journal.append_at(message.time(), "alert", message);
+    }
+
+    fn record_recovery(&self, recovery: &RecoveryView) {
+        self.journal.append("recovery", recovery);
     }
 }
 

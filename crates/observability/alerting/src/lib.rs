@@ -11,6 +11,7 @@
 //! - Input: `observation.rs`, `polling.rs`; `crates/admin/api/src/alert_source.rs` finds problems
 //! - Stored state: `ledger.rs`, `message.rs`, `outages.rs`; mutes, dismissals and checks: `site_settings.rs`
 //! - The background task: `runner.rs`; which node acts: `roles.rs`; retries: `delivery.rs`
+//! - Events for a recovery that has no message yet: `recovery.rs`
 //! - Webhooks and email: `destination.rs`, `channels/`
 //! - The API, metrics and the Settings page: `manager.rs`, `views.rs`, `settings_section.rs`
 
@@ -23,6 +24,7 @@ mod message;
 mod observation;
 mod outages;
 mod polling;
+mod recovery;
 mod roles;
 mod runner;
 mod settings_section;
@@ -38,6 +40,7 @@ pub use self::observation::{
     EmptiedServices, Extent, LocalReport, OpenAlerts, Problem,
 };
 pub use self::polling::{AlertCluster, ClusterMember, QUERY_PREFIX};
+pub use self::recovery::RecoveryView;
 pub use self::site_settings::{ALL_SITES, CheckSettings, SiteChecks};
 pub use self::timeline::AlertTimeline;
 pub use self::views::{DestinationView, NotificationsView, OutageView};

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use util::url::UrlParts;
 
 use crate::format_time;
-use crate::observation::{ACCESS_TAG, ALL_SERVERS, AlertKind, AlertSeverity, Extent, STALE_TAG};
+use crate::observation::{
+    ACCESS_TAG, ALL_SERVERS, AlertKey, AlertKind, AlertSeverity, Extent, STALE_TAG,
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -148,7 +150,9 @@ impl Message {
         match (self.firing, self.resolved) {
             (1, 0) | (0, 1) => headline,
             (count, 0) | (0, count) => format!("{headline} (and {} more)", count.saturating_sub(1)),
-            (firing, resolved) => format!("Alerts: {firing} raised, {resolved} resolved"),
+            (firing, resolved) => {
+                format!("Alerts: {firing} raised, {resolved} resolved ({headline})")
+            }
         }
     }
 }
@@ -156,10 +160,25 @@ impl Message {
 /// Returns the name, or an empty string if it is long or has other punctuation.
 fn if_plain<'a>(name: &'a str, punctuation: &[u8]) -> &'a str {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || punctuation.contains(&byte);
-    if name.len() <= 100 && name.bytes().all(is_plain) { name } else { "" }
+    // Markdown does not interpret an underscore inside a word.
+    let is_word = |word: &str| {
+        let ends = [word.bytes().next(), word.bytes().next_back()];
+        ends.into_iter().all(|it| it.is_some_and(|byte| byte.is_ascii_alphanumeric()))
+    };
+    let has_plain_underscores = !name.contains('_') || name.split('_').all(is_word);
+    let has_plain_bytes = name.bytes().all(|byte| is_plain(byte) || byte == b'_');
+    if name.len() <= 100 && has_plain_bytes && has_plain_underscores { name } else { "" }
 }
 
 impl AlertChange {
+    /// Creates a change without details.
+    pub(crate) fn new(key: AlertKey, state: AlertTransition) -> Self {
+        let (severity, AlertKey { kind, subject, extent, part }) = (key.extent.severity(), key);
+        let extent = (kind == AlertKind::Site).then_some(extent);
+        let (since, cause, fix, last_change, node) = Default::default();
+        Self { kind, subject, state, severity, extent, part, since, cause, fix, last_change, node }
+    }
+
     /// Returns the noun and the name of a subject that starts with a tag.
     fn object(&self) -> Option<(&'static str, &str)> {
         match (self.kind, self.subject.split_once(':')?) {
@@ -213,9 +232,13 @@ impl AlertChange {
         }
     }
 
+    /// Unlike a title, it has the full names.
+    pub(crate) fn summary(&self) -> String {
+        self.headline(self.object().map_or(&*self.subject, |(_, name)| name), &self.part)
+    }
+
     fn paragraph(&self) -> String {
-        let name = self.object().map_or(&*self.subject, |(_, name)| name);
-        let mut lines = vec![format!("{}.", self.headline(name, &self.part))];
+        let mut lines = vec![format!("{}.", self.summary())];
         let Self { cause, fix, since, last_change, node, .. } = self;
         let fields = [
             ("Cause", cause),

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MessageView, SiteChecks};
+use crate::{MessageView, RecoveryView, SiteChecks};
 
 /// This node's sites, certificates and configuration. No method may block.
 pub trait AlertSource: Send + Sync {
@@ -31,6 +31,9 @@ pub trait AlertSource: Send + Sync {
 
     /// Adds a message to the event journal.
     fn record(&self, message: &MessageView);
+
+    /// Adds to the journal that open alerts have begun to clear, or fail again.
+    fn record_recovery(&self, recovery: &RecoveryView);
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

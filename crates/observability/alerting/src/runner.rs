@@ -13,9 +13,10 @@ use crate::delivery::{DELIVERIES_PREFIX, DeliveryState, delivery_key};
 use crate::destination::Destination;
 use crate::ledger::{LEDGER_KEY, Ledger};
 use crate::manager::{AlertManager, Destinations};
-use crate::message::Message;
-use crate::observation::Observations;
+use crate::message::{AlertTransition, Message};
+use crate::observation::{Condition, Observations};
 use crate::outages::{OUTAGES_KEY, OutageRecorder};
+use crate::recovery::RecoveryWatch;
 use crate::roles::{Announcement, Roles};
 use crate::site_settings::SiteChecks;
 use crate::tracker::{Tick, Tracker};
@@ -24,6 +25,7 @@ use crate::{EmptiedServices, channels, polling, unix_millis};
 struct Runner {
     manager: Arc<AlertManager>,
     tracker: Tracker,
+    recoveries: RecoveryWatch,
     roles: Roles,
     /// Until then, another process may act under this node's name.
     active_from: Instant,
@@ -102,6 +104,7 @@ impl Runner {
         Self {
             emptied_services,
             tracker: Tracker::default(),
+            recoveries: RecoveryWatch::default(),
             roles: Roles::new(inputs.store.node_name(), takeover_delay),
             active_from: Instant::now() + wait,
             queried_at: Instant::now(),
@@ -153,7 +156,14 @@ impl Runner {
         self.outages.observe(&observations, unix_millis());
         self.exchange_announcements();
         let tick = Tick { now: Instant::now(), unix_millis: unix_millis(), delay };
+        let open = ledger.open_alerts().map(|alert| &alert.key);
+        let failing = open
+            .filter(|key| observations.conditions.get(*key) == Some(&Condition::Failing))
+            .collect();
         let next = self.tracker.step(&ledger, observations, tick);
+        for recovery in self.recoveries.update(self.tracker.recovering_alerts(), &failing) {
+            self.manager.inputs.source.record_recovery(&recovery);
+        }
         if tick.now < self.active_from {
             return;
         }
@@ -427,9 +437,16 @@ async fn deliver(
 }
 
 fn log_message(message: &Message) {
-    match message.firing {
-        0 => tracing::info!("alert: {}", message.view().title),
-        _ => tracing::warn!("alert: {}", message.view().title),
+    for change in &message.changes {
+        match change.state {
+            AlertTransition::Firing | AlertTransition::Flapping => {
+                tracing::warn!("alert: {}", change.summary());
+            }
+            _ => tracing::info!("alert: {}", change.summary()),
+        }
+    }
+    if let more @ 1.. = (message.firing + message.resolved).saturating_sub(message.changes.len()) {
+        tracing::warn!("alert: {more} more were raised or resolved; see ferrovia status");
     }
 }
 

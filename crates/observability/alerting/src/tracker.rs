@@ -77,6 +77,12 @@ impl Tracker {
             .map(|(key, pending)| (key, pending.since))
     }
 
+    /// Returns the open alerts that will be resolved as recovered, if that lasts.
+    pub(crate) fn recovering_alerts(&self) -> BTreeSet<AlertKey> {
+        let recovering = self.clearing.iter().filter(|(_, it)| it.1 == AlertTransition::Recovered);
+        recovering.map(|(key, _)| key.clone()).collect()
+    }
+
     fn raise(
         &mut self,
         ledger: &Ledger,
@@ -245,22 +251,9 @@ fn append_message(ledger: &mut Ledger, changes: Changes, tick: Tick) {
             false => message.resolved += alert.count,
         }
         if message.changes.len() < CHANGES_MAX {
-            let AlertKey { kind, subject, extent, part } = alert.key.clone();
-            let extent = (kind == AlertKind::Site).then_some(extent);
-            let since = format_time(alert.since);
-            message.changes.push(AlertChange {
-                kind,
-                subject,
-                state,
-                severity,
-                extent,
-                part,
-                since,
-                cause,
-                fix,
-                last_change,
-                node,
-            });
+            let (since, change) =
+                (format_time(alert.since), AlertChange::new(alert.key.clone(), state));
+            message.changes.push(AlertChange { since, cause, fix, last_change, node, ..change });
         }
         alerts.push(StoredAlert { message: id, ..alert });
     }

@@ -114,7 +114,7 @@ impl Default for EventJournal {
 
 impl EventJournal {
     /// Appends an event and wakes all subscribers.
-    pub(super) fn append(&self, kind: &'static str, data: &impl Serialize) {
+    pub fn append(&self, kind: &'static str, data: &impl Serialize) {
         self.append_at(SystemTime::now(), kind, data);
     }
 
