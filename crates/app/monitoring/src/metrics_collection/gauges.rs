@@ -43,6 +43,7 @@ pub(super) fn append_families(
     families.extend(cache_families(state));
     if selection.includes_services {
         families.push(servers_up(state));
+        families.extend(super::server_states::collect_families(state));
         families.extend(queue_lengths(state));
         families.extend(saturation::service_families());
     }

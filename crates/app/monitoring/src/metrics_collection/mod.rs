@@ -6,6 +6,7 @@ mod gauges;
 mod header_labels;
 mod layer4;
 mod process;
+mod server_states;
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
