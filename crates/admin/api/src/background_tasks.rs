@@ -8,6 +8,7 @@ use telemetry::traffic::{STEP, TrafficScope, TrafficStats};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use crate::traffic_owners::{TrafficOwners, has_new_trial, serves_other_site};
 use crate::{EventJournal, events};
 
 /// Records events in the journal, forever. Only one instance may run, even while older services
@@ -23,8 +24,10 @@ pub async fn run_event_recorder(
 /// run.
 pub async fn run_traffic_sampler(
     traffic: Arc<TrafficStats>,
-    mut state: watch::Receiver<Arc<ControlPlaneState>>,
+    state: watch::Receiver<Arc<ControlPlaneState>>,
 ) {
+    let owners = TrafficOwners::attach(traffic.archive(), state.clone());
+    let mut generation = 0;
     let mut steps = tokio::time::interval(STEP);
     steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first tick completes immediately.
@@ -34,14 +37,22 @@ pub async fn run_traffic_sampler(
         let end = SystemTime::now();
         traffic.end_step();
         tokio::time::sleep(WORKER_FLUSH_DELAY).await;
+        let (state, previous) = (Arc::clone(&state.borrow()), owners.previous());
+        let has_changed = std::mem::replace(&mut generation, state.generation) != state.generation;
+        if has_changed && has_new_trial(&previous, &state.runtime) {
+            traffic.archive().start_block(end);
+        }
         traffic.merge_batches(end);
-        if state.has_changed().is_ok_and(|has_changed| has_changed) {
-            let state = Arc::clone(&state.borrow_and_update());
+        owners.set_previous(&state.runtime);
+        if has_changed {
             traffic.retain(|kind, name| match kind {
                 TrafficScope::EntryPoint => {
                     state.static_configuration.entry_points.contains_key(name)
                 }
-                TrafficScope::Router => state.runtime.routers.contains_key(name),
+                TrafficScope::Router => {
+                    state.runtime.routers.contains_key(name)
+                        && !serves_other_site(&previous, &state.runtime, name)
+                }
                 TrafficScope::Service => state.runtime.services.contains_key(name),
             });
             traffic.retain_servers(|name| {

@@ -50,6 +50,7 @@ mod routes;
 mod server_overrides;
 mod service;
 mod support_dump;
+mod traffic_owners;
 mod used_by_index;
 mod version;
 mod views;

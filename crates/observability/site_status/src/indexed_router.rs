@@ -123,7 +123,7 @@ impl IndexedRouter {
     }
 
     /// Returns the subject of its alerts, if it belongs to no site.
-    pub(crate) fn alert_subject(&self) -> Option<String> {
+    pub fn alert_subject(&self) -> Option<String> {
         let is_standalone = self.hostnames.is_empty()
             && self.descendants.is_empty()
             && provider_of(&self.name) != "internal";
@@ -146,6 +146,11 @@ impl IndexedRouter {
 /// Estimates how many conditions narrow a router to a part of its sites.
 pub(crate) fn condition_count(router: &Router) -> usize {
     ParsedRule::parse(&router.rule).map_or(0, |rule| rule.conjunction_count())
+}
+
+/// Returns the hostnames in a router's own rule, sorted. Empty for an unknown router.
+pub fn router_hostnames(runtime: &RuntimeStatus, name: &str) -> Vec<String> {
+    hostnames(runtime.routers.get_key_value(name).as_slice()).0
 }
 
 /// Returns the hostnames of routers, and whether they match no others.

@@ -60,7 +60,7 @@ pub use self::change_log::SiteChange;
 pub use self::code::{Aspect, Code};
 pub use self::counters::{Rates, Step};
 pub use self::evaluator::{StatusEvaluator, is_disabled_admin_router};
-pub use self::indexed_router::IndexedRouter;
+pub use self::indexed_router::{IndexedRouter, router_hostnames};
 pub use self::monitor::SiteMonitor;
 pub use self::observations::{Observation, RemoteObservations};
 pub use self::probes::{StatusProbes, TooManyChecks};

@@ -71,6 +71,7 @@ async function measure(service, { services }, since, signal) {
     label: servers.length === 1 ? serverName(servers[0][0]) : service,
     isDown: servers.length > 0 && servers.every(([, status]) => status === "DOWN"),
     start: parts[0].start,
+    hasGaps: column("requests").includes(null),
     requests,
     errors4xx,
     errors5xx,
@@ -80,7 +81,7 @@ async function measure(service, { services }, since, signal) {
 }
 
 /**
- * Returns the finest series that reaches back to a time, and the step that contains that time.
+ * Returns the finest series that reaches back to a time, and its first step since then.
  * @param {string} service
  * @param {number} since
  * @param {AbortSignal} signal
@@ -90,9 +91,11 @@ async function stepsSince(service, since, signal) {
   const startOf = ({ end, step, requests }) => Date.parse(end) - requests.length * step * 1000;
   const live = await get(["traffic", "services", service], { steps: 300 }, signal);
   const isLive = startOf(live) - live.step * 1000 <= since;
-  const series = isLive ? live : await get(["traffic", "history"], { service }, signal);
+  // The five minutes in which a trial began also have earlier requests. The API leaves them out.
+  const parameters = { service, since: new Date(since).toISOString() };
+  const series = isLive ? live : await get(["traffic", "history"], parameters, signal);
   const first = Math.max(0, Math.floor((since - startOf(series)) / 1000 / series.step));
-  return { series, first, start: isLive ? since : startOf(series) + first * series.step * 1000 };
+  return { series, first, start: isLive ? since : Math.max(since, startOf(series)) };
 }
 
 /** @param {Awaited<ReturnType<typeof measure>>[]} sides */
@@ -106,7 +109,7 @@ function comparison(sides) {
         h("a", { href: page(["requests"], { service, node: selectedNode() }) }, label),
         isDown && h("div", {}, mark("error", "Down")),
       ]),
-      row("Requests", (side) => count(side.requests)),
+      row("Requests", (side) => `${side.hasGaps ? "at least " : ""}${count(side.requests)}`),
       row("5xx errors", ({ errors5xx, requests }) =>
         h("span", { class: errors5xx > 0 && "bad" }, share(errors5xx, requests)),
       ),

@@ -9,7 +9,7 @@ use api_http::response::ApiResponse;
 use http::StatusCode;
 use serde_json::json;
 use site_status::SiteIndex;
-use telemetry::traffic::{BlockPeriod, TrafficArchive, TrafficScope};
+use telemetry::traffic::{BlockPeriod, SiteRouter, TrafficArchive, TrafficScope};
 
 use super::traffic::{SeriesView, format_time};
 use super::traffic_series::{MAIN, SeriesSet};
@@ -18,6 +18,7 @@ use crate::list_query::parse_strict_parameters;
 
 struct HistoryQuery {
     range: Duration,
+    since: Option<SystemTime>,
     object: Option<(TrafficScope, String)>,
     sites: BTreeSet<String>,
     period: BlockPeriod,
@@ -49,20 +50,23 @@ pub(crate) fn read(
     index: impl FnOnce() -> Arc<SiteIndex>,
     query: &str,
 ) -> Result<SeriesSet, String> {
-    let HistoryQuery { range, object, sites, period } = HistoryQuery::parse(query)?;
+    let HistoryQuery { range, since, object, sites, period } = HistoryQuery::parse(query)?;
     let now = SystemTime::now();
     if sites.is_empty() {
         let object = object.as_ref().map(|(scope, name)| (*scope, &**name));
-        return Ok(SeriesSet::archived(archive.series(object, range, now)));
+        let since = since.unwrap_or(SystemTime::UNIX_EPOCH);
+        return Ok(SeriesSet::archived(archive.series(object, range, since, now)));
     }
     let index = index();
     let sum = |hostnames: Vec<&String>| {
-        let routers = hostnames
-            .into_iter()
-            .filter_map(|it| index.site(it))
-            .flat_map(|it| it.outermost_routers());
-        let names = BTreeSet::from_iter(routers.map(|router| router.name.as_str()));
-        archive.router_series(&Vec::from_iter(names), period, range, now)
+        let sites = hostnames.into_iter().filter_map(|it| index.site(it));
+        let mut routers = Vec::from_iter(sites.flat_map(|site| {
+            let hostname = &site.hostname;
+            site.outermost_routers()
+                .map(move |router| SiteRouter { router: &router.name, hostname })
+        }));
+        routers.sort_by_key(|it| it.router);
+        archive.site_series(&routers, period, range, now)
     };
     let mut set = SeriesSet::archived(sum(sites.iter().collect()));
     sites.iter().for_each(|site| set.insert_archived(site.clone(), sum(vec![site])));
@@ -73,6 +77,7 @@ impl HistoryQuery {
     fn parse(query: &str) -> Result<Self, String> {
         let mut parsed = Self {
             range: TrafficArchive::RETENTION,
+            since: None,
             object: None,
             sites: BTreeSet::new(),
             period: BlockPeriod::FiveMinutes,
@@ -94,6 +99,11 @@ impl HistoryQuery {
                     parsed.period = BlockPeriod::Day;
                     continue;
                 }
+                "since" => {
+                    let problem = "since: expected a time such as 2026-01-31T12:00:00Z";
+                    parsed.since = Some(util::rfc3339::parse(&value).ok_or(problem)?);
+                    continue;
+                }
                 "site" => {
                     parsed.sites = value.split(',').map(str::to_owned).collect();
                     if parsed.sites.len() > SITES_MAX || parsed.sites.contains(MAIN) {
@@ -112,6 +122,9 @@ impl HistoryQuery {
         }
         match (parsed.sites.is_empty(), &parsed.object, parsed.period) {
             (false, Some(_), _) => Err("site: cannot be combined with another object".to_owned()),
+            (false, ..) if parsed.since.is_some() => {
+                Err("site: cannot be combined with since".to_owned())
+            }
             (true, _, BlockPeriod::Day) => Err("days: requires site".to_owned()),
             _ => Ok(parsed),
         }

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 pub use self::address::SiteAddress;
 pub use self::changes::{SiteEdit, compare, explained_objects};
-pub use self::reader::SiteReader;
+pub use self::reader::{SiteReader, trial_start};
 pub use self::roles::{description_marks, is_marked_monitored, is_staging_router};
 
 /// A site. Objects are named as in a file, without `@file`.

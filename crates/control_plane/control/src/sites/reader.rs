@@ -202,7 +202,6 @@ impl SiteReader {
         let side = local_name(side);
         let failover = self.marked_service(side, STAGING).and_then(|it| it.failover.as_ref());
         let service = failover.map_or(side, |it| local_name(&it.service));
-        let since = description.split_once(" Since ").and_then(|it| it.1.split(' ').next());
         let addresses = testers.into_iter().flat_map(|router| arguments(&router.rule));
         let staging = SiteStaging {
             service: service.to_owned(),
@@ -211,7 +210,7 @@ impl SiteReader {
             split: split.map(|_| main.to_owned()),
             weights: split.iter().flat_map(|it| it.1).map(|it| it.weight.unwrap_or(1)).collect(),
             addresses: addresses.map(str::to_owned).collect(),
-            since: since.map(str::to_owned),
+            since: trial_start(description).map(str::to_owned),
         };
         (production, Some(staging))
     }
@@ -224,6 +223,11 @@ impl SiteReader {
         let active = || Some(&self.runtime.middlewares.get(&*qualify(name, FILE))?.middleware);
         self.http.middlewares.get(name).or_else(active).map(|it| &**it)
     }
+}
+
+/// Returns the time at which a trial of staging began, from the description that the form writes.
+pub fn trial_start(description: &str) -> Option<&str> {
+    description.split_once(" Since ")?.1.split(' ').next()
 }
 
 /// Returns a name as a file writes it.

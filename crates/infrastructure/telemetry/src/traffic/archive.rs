@@ -7,7 +7,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use util::memory_pressure::pool_bytes;
 use util::unix_seconds;
 
-use crate::traffic::archive_block::{ArchiveBlock, BLOCK_SECONDS, BlockPeriod, Counts};
+use crate::traffic::archive_block::{
+    ArchiveBlock, BLOCK_SECONDS, BlockPeriod, Counts, HostnameList,
+};
 use crate::traffic::history::TrafficScope;
 use crate::traffic::observer::Batch;
 use crate::traffic::time_series::TrafficDataPoint;
@@ -18,6 +20,17 @@ pub struct TrafficArchive {
     /// By [`BlockPeriod`].
     states: [Mutex<State>; 2],
     change_listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    hostname_lookup: Mutex<Option<HostnameLookup>>,
+}
+
+/// Returns the hostnames that a router had at a recent time.
+pub type HostnameLookup = Arc<dyn Fn(&str, SystemTime) -> Vec<String> + Send + Sync>;
+
+/// A router, and the hostname of the site whose traffic it carries.
+#[derive(Clone, Copy)]
+pub struct SiteRouter<'a> {
+    pub router: &'a str,
+    pub hostname: &'a str,
 }
 
 /// A time series from the archive, oldest step first.
@@ -49,30 +62,44 @@ impl TrafficArchive {
         let _ = self.change_listener.set(Box::new(listener));
     }
 
-    /// Returns the series of an object, or the total.
+    /// Lets the archive tell a site's traffic from that of an earlier site with the same router.
+    pub fn set_hostname_lookup(&self, lookup: HostnameLookup) {
+        *self.hostname_lookup.lock().unwrap_or_else(PoisonError::into_inner) = Some(lookup);
+    }
+
+    /// Starts a new block, so that a series from now on can leave out all earlier requests.
+    pub fn start_block(&self, now: SystemTime) {
+        self.lock(BlockPeriod::FiveMinutes).close_block(BlockPeriod::FiveMinutes, now);
+    }
+
+    /// Returns the series of an object, or the total. It leaves out the blocks that began before
+    /// `since`.
     pub fn series(
         &self,
         object: Option<(TrafficScope, &str)>,
         range: Duration,
+        since: SystemTime,
         now: SystemTime,
     ) -> ArchivedSeries {
         let has_minutes = object.is_none_or(|(scope, _)| scope == TrafficScope::EntryPoint);
         let step = if has_minutes && range <= MINUTE_STEP_RANGE_MAX { 60 } else { BLOCK_SECONDS };
         self.sum_blocks(BlockPeriod::FiveMinutes, step, range, now, |block, add| {
-            block.for_each_period(object, add);
+            if block.opened_at() >= unix_seconds(since) {
+                block.for_each_period(object, add);
+            }
         })
     }
 
-    /// Returns the sum of some routers, with one step per period.
-    pub fn router_series(
+    /// Returns the traffic of sites, with one step per period. `routers` is sorted by router.
+    pub fn site_series(
         &self,
-        routers: &[&str],
+        routers: &[SiteRouter<'_>],
         period: BlockPeriod,
         range: Duration,
         now: SystemTime,
     ) -> ArchivedSeries {
         let mut series = self.sum_blocks(period, period.seconds(), range, now, |block, add| {
-            add(block.start, block.sum_routers(routers).as_ref());
+            add(block.start, block.sum_sites(routers).as_ref());
         });
         if period == BlockPeriod::Day {
             for point in series.data_points.iter_mut().flatten() {
@@ -149,16 +176,19 @@ impl TrafficArchive {
     }
 
     pub(super) fn add_batch(&self, batch: &Batch, now: SystemTime) {
+        let lookup = self.hostname_lookup.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let hostnames = Vec::from_iter(batch.routes.iter().map(|route| {
+            HostnameList::new(&lookup.as_ref()?(route.router.as_ref()?, route.first_counted_at))
+        }));
         for period in BlockPeriod::ALL {
             let mut state = self.lock(period);
             let start = unix_seconds(now) / period.seconds() * period.seconds();
-            if let Some(ended) = state.open_block.take_if(|open| open.start != start) {
-                state.closed_blocks.insert(block_id(&ended), Arc::new(ended.trimmed_copy()));
-                state.evict(period, now);
+            if state.open_block.as_ref().is_some_and(|open| open.start != start) {
+                state.close_block(period, now);
             }
             let State { open_block: open, unsaved_blocks, .. } = &mut *state;
-            let open = open.get_or_insert_with(|| ArchiveBlock::new(period, start));
-            open.add_batch(batch, unix_seconds(now));
+            let open = open.get_or_insert_with(|| ArchiveBlock::new(period, unix_seconds(now)));
+            open.add_batch(batch, &hostnames, unix_seconds(now));
             unsaved_blocks.insert(block_id(open));
         }
         if let Some(listener) = self.change_listener.get() {
@@ -177,6 +207,13 @@ impl State {
             .values()
             .cloned()
             .chain(self.open_block.iter().map(|it| Arc::new(it.trimmed_copy())))
+    }
+
+    fn close_block(&mut self, period: BlockPeriod, now: SystemTime) {
+        if let Some(ended) = self.open_block.take() {
+            self.closed_blocks.insert(block_id(&ended), Arc::new(ended.trimmed_copy()));
+            self.evict(period, now);
+        }
     }
 
     fn evict(&mut self, period: BlockPeriod, now: SystemTime) {
@@ -198,7 +235,7 @@ fn block_id(block: &ArchiveBlock) -> BlockId {
 
 const MINUTE_STEP_RANGE_MAX: Duration = Duration::from_hours(2);
 /// Fits a day of full blocks, with some restarts.
-const BYTES_MAX: usize = 32 << 20;
+const BYTES_MAX: usize = 40 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -218,6 +255,7 @@ mod tests {
         let route = RouteTraffic {
             entry_point,
             router,
+            first_counted_at: at(minute),
             service_and_server: None,
             exchange_counters,
             upstream_call_counters,
@@ -228,7 +266,7 @@ mod tests {
     /// Returns the requests of the day before `minute`, or `None` if some are unknown.
     fn requests(archive: &TrafficArchive, router: Option<&str>, minute: u64) -> Option<u32> {
         let object = router.map(|name| (TrafficScope::Router, name));
-        let series = archive.series(object, TrafficArchive::RETENTION, at(minute));
+        let series = archive.series(object, TrafficArchive::RETENTION, UNIX_EPOCH, at(minute));
         series.data_points.iter().map(|step| step.as_ref().map(|it| it.requests)).sum()
     }
 
@@ -248,10 +286,52 @@ mod tests {
         for (day, router) in [(0, "a"), (1, "a"), (1, "b"), (1, "other"), (30, "b")] {
             add(&archive, day * 1440, router, Outcome::Good);
         }
-        let days =
-            archive.router_series(&["a", "b"], BlockPeriod::Day, Duration::MAX, at(30 * 1440));
+        let routers = ["a", "b"].map(|router| SiteRouter { router, hostname: "a.test" });
+        let days = archive.site_series(&routers, BlockPeriod::Day, Duration::MAX, at(30 * 1440));
         let totals = Vec::from_iter(days.data_points.iter().flatten().map(|it| it.requests));
         assert_eq!(totals, [&[2][..], &[0; 28], &[1]].concat());
+    }
+
+    #[test]
+    fn site_has_only_the_requests_that_its_router_got_under_its_hostname() {
+        let archive = TrafficArchive::default();
+        archive.set_hostname_lookup(Arc::new(|_, time| match time {
+            _ if time == at(1) => vec!["new.test".to_owned()],
+            _ if time == at(2) => vec!["new.test".to_owned(), "www.new.test".to_owned()],
+            _ => vec!["old.test".to_owned()],
+        }));
+        for minute in [0, 0, 0, 0, 1, 2, 2, 3] {
+            add(&archive, minute, "shop", Outcome::Good);
+        }
+        let restarted = TrafficArchive::default();
+        restarted.import(archive.export().into_iter().map(Arc::unwrap_or_clone).collect(), at(4));
+        let check = |hostnames: &[&str], expected: u32| {
+            let routers = hostnames.iter().map(|hostname| SiteRouter { router: "shop", hostname });
+            let routers = Vec::from_iter(routers);
+            for period in BlockPeriod::ALL {
+                let steps = restarted.site_series(&routers, period, Duration::MAX, at(4));
+                let total: u32 = steps.data_points.iter().flatten().map(|it| it.requests).sum();
+                assert_eq!(total, expected, "{hostnames:?}");
+            }
+        };
+        check(&["old.test"], 5);
+        check(&["new.test"], 3);
+        check(&["www.new.test"], 2);
+        check(&["new.test", "www.new.test"], 3);
+        check(&["other.test"], 0);
+        assert_eq!(requests(&restarted, Some("shop"), 4), Some(8));
+    }
+
+    #[test]
+    fn series_since_a_new_block_has_no_earlier_request_of_the_same_five_minutes() {
+        let archive = TrafficArchive::default();
+        add(&archive, 0, "a", Outcome::ServerError);
+        archive.start_block(at(1));
+        add(&archive, 2, "a", Outcome::Good);
+        let series = archive.series(None, TrafficArchive::RETENTION, at(1), at(20));
+        let steps = series.data_points.iter().flatten().filter(|it| it.requests > 0);
+        assert_eq!(Vec::from_iter(steps.map(|it| (it.requests, it.errors_5xx))), [(1, 0)]);
+        assert_eq!(requests(&archive, None, 20), Some(2));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
+use crate::traffic::archive::SiteRouter;
 use crate::traffic::history::TrafficScope;
 use crate::traffic::latency_buckets::LatencyBuckets;
 use crate::traffic::observer::Batch;
@@ -31,6 +32,31 @@ pub struct ArchiveBlock {
     entry_points: HashMap<Arc<str>, [Counts; BLOCK_MINUTES]>,
     routers: HashMap<Arc<str>, Counts>,
     services: HashMap<Arc<str>, Counts>,
+    /// When its first requests were added, in seconds since the epoch. 0 if that is unknown.
+    #[serde(default)]
+    opened_at: u64,
+    /// The hostnames under which the entries of `routers` were counted, where they are known.
+    #[serde(default, skip_serializing_if = "HashMap::is_empty")]
+    hostnames: HashMap<Arc<str>, HostnameList>,
+    /// What routers had counted before their hostnames changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    former_routers: Vec<(Arc<str>, HostnameList, Counts)>,
+}
+
+/// Hostnames, separated by spaces.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct HostnameList(Arc<str>);
+
+impl HostnameList {
+    /// Returns `None` for an empty list, or one that is too long to store in every block.
+    pub(super) fn new(hostnames: &[String]) -> Option<Self> {
+        let text = hostnames.join(" ");
+        (1..=HOSTNAME_BYTES_MAX).contains(&text.len()).then(|| Self(text.into()))
+    }
+
+    fn has_any(&self, sites: &[SiteRouter<'_>]) -> bool {
+        self.0.split(' ').any(|own| sites.iter().any(|site| site.hostname == own))
+    }
 }
 
 /// The length of a block.
@@ -87,8 +113,13 @@ impl BlockPeriod {
 pub(super) struct Counts(u32, u32, Vec<(u8, u32)>);
 
 impl ArchiveBlock {
-    pub(super) fn new(period: BlockPeriod, start: u64) -> Self {
-        Self { format: period.format(), start, writer: fastrand::u32(..), ..Self::default() }
+    pub(super) fn new(period: BlockPeriod, opened_at: u64) -> Self {
+        let (start, writer) = (opened_at / period.seconds() * period.seconds(), fastrand::u32(..));
+        Self { format: period.format(), start, writer, opened_at, ..Self::default() }
+    }
+
+    pub(super) fn opened_at(&self) -> u64 {
+        self.opened_at.max(self.start)
     }
 
     /// Returns `None` for an unsupported format.
@@ -99,12 +130,18 @@ impl ArchiveBlock {
         BlockPeriod::ALL.into_iter().find(is_own)
     }
 
-    pub(super) fn add_batch(&mut self, batch: &Batch, now: u64) {
+    /// `hostnames` has an entry for each route of the batch.
+    pub(super) fn add_batch(
+        &mut self,
+        batch: &Batch,
+        hostnames: &[Option<HostnameList>],
+        now: u64,
+    ) {
         self.revision += 1;
         let minute = (now % BLOCK_SECONDS / 60) as usize;
         let mut counts = Counts::default();
         let is_day = self.period() == Some(BlockPeriod::Day);
-        for route in &batch.routes {
+        for (route, hostnames) in batch.routes.iter().zip(hostnames) {
             counts.copy_from(&route.exchange_counters);
             if is_day {
                 // One bucket holds all requests.
@@ -113,12 +150,27 @@ impl ArchiveBlock {
                 self.entry_points.entry(Arc::clone(name)).or_default()[minute].merge(&counts);
             }
             if let Some(name) = &route.router {
+                if let Some(hostnames) = hostnames {
+                    self.set_hostnames(name, hostnames);
+                }
                 self.routers.entry(Arc::clone(name)).or_default().merge(&counts);
             }
             if !is_day && let Some((name, _)) = &route.service_and_server {
                 counts.copy_from(&route.upstream_call_counters);
                 self.services.entry(Arc::clone(name)).or_default().merge(&counts);
             }
+        }
+    }
+
+    /// Sets aside what a router has counted under other hostnames.
+    fn set_hostnames(&mut self, router: &Arc<str>, hostnames: &HostnameList) {
+        let former = self.hostnames.insert(Arc::clone(router), hostnames.clone());
+        let Some(former) = former.filter(|it| it != hostnames) else { return };
+        let counts = self.routers.remove(router).unwrap_or_default();
+        if self.former_routers.len() < FORMER_ROUTERS_MAX {
+            self.former_routers.push((Arc::clone(router), former, counts));
+        } else {
+            self.is_partial = true;
         }
     }
 
@@ -138,15 +190,24 @@ impl ArchiveBlock {
         let (routers, services) = (trim(&self.routers), trim(&self.services));
         let is_partial = self.is_partial
             || routers.len() + services.len() < self.routers.len() + self.services.len();
-        Self { is_partial, entry_points: self.entry_points.clone(), routers, services, ..*self }
+        let mut hostnames = self.hostnames.clone();
+        hostnames.retain(|name, _| routers.contains_key(name));
+        hostnames.shrink_to_fit();
+        let (entry_points, former_routers) =
+            (self.entry_points.clone(), self.former_routers.clone());
+        Self { is_partial, entry_points, routers, services, hostnames, former_routers, ..*self }
     }
 
     /// Returns the approximate memory use.
     pub(super) fn estimated_size(&self) -> usize {
         let minutes =
             self.entry_points.iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
-        let all = minutes.chain(&self.routers).chain(&self.services);
-        size_of::<Self>() + all.map(|(name, counts)| counts.estimated_size(name)).sum::<usize>()
+        let former = self.former_routers.iter().map(|(name, _, counts)| (name, counts));
+        let all = minutes.chain(&self.routers).chain(&self.services).chain(former);
+        let lists = self.hostnames.values().chain(self.former_routers.iter().map(|it| &it.1));
+        size_of::<Self>()
+            + all.map(|(name, counts)| counts.estimated_size(name)).sum::<usize>()
+            + lists.map(|it| 2 * size_of::<(Arc<str>, HostnameList)>() + it.0.len()).sum::<usize>()
     }
 
     /// Calls `visit` with the start and counts of each period of an object, or of all entry points.
@@ -157,7 +218,12 @@ impl ArchiveBlock {
         mut visit: impl FnMut(u64, Option<&Counts>),
     ) {
         let counts = match object {
-            Some((TrafficScope::Router, name)) => self.routers.get(name),
+            Some((TrafficScope::Router, name)) => {
+                for (.., counts) in self.former_routers.iter().filter(|it| *it.0 == *name) {
+                    visit(self.start, Some(counts));
+                }
+                self.routers.get(name)
+            }
             Some((TrafficScope::Service, name)) => self.services.get(name),
             Some((TrafficScope::EntryPoint, _)) | None => {
                 let is_wanted = |name: &str| object.is_none_or(|(_, it)| it == name);
@@ -173,11 +239,18 @@ impl ArchiveBlock {
         }
     }
 
-    /// Returns the sum of some routers, or `None` if all of them may have been dropped.
-    pub(super) fn sum_routers(&self, names: &[&str]) -> Option<Counts> {
+    /// Returns what routers have counted for their sites, or `None` if all of it may have been
+    /// dropped. A router counts once, however many of the sites share it.
+    pub(super) fn sum_sites(&self, routers: &[SiteRouter<'_>]) -> Option<Counts> {
         let mut sum = (!self.is_partial).then(Counts::default);
-        for counts in names.iter().filter_map(|name| self.routers.get(*name)) {
-            sum.get_or_insert_default().merge(counts);
+        for sites in routers.chunk_by(|one, other| one.router == other.router) {
+            let name = sites[0].router;
+            let is_own = self.hostnames.get(name).is_none_or(|it| it.has_any(sites));
+            let former =
+                self.former_routers.iter().filter(|it| *it.0 == *name && it.1.has_any(sites));
+            for counts in former.map(|it| &it.2).chain(self.routers.get(name).filter(|_| is_own)) {
+                sum.get_or_insert_default().merge(counts);
+            }
         }
         sum
     }
@@ -217,5 +290,7 @@ impl Counts {
     }
 }
 
+const HOSTNAME_BYTES_MAX: usize = 1024;
+const FORMER_ROUTERS_MAX: usize = 256;
 const BLOCK_MINUTES: usize = 5;
 pub(super) const BLOCK_SECONDS: u64 = BLOCK_MINUTES as u64 * 60;

@@ -23,7 +23,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-pub use self::archive::{ArchivedSeries, TrafficArchive};
+pub use self::archive::{ArchivedSeries, HostnameLookup, SiteRouter, TrafficArchive};
 pub use self::archive_block::{ArchiveBlock, BlockPeriod};
 pub use self::history::TrafficScope;
 use self::history::{STEPS_MAX, TrafficHistory};

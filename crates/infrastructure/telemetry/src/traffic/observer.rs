@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
+use std::time::SystemTime;
 
 use foldhash::{HashMap, HashMapExt};
 
@@ -37,6 +38,8 @@ pub(super) struct Batch {
 pub(super) struct RouteTraffic {
     pub(super) entry_point: Option<Arc<str>>,
     pub(super) router: Option<Arc<str>>,
+    /// Tells which configuration the router's name belongs to.
+    pub(super) first_counted_at: SystemTime,
     /// The service, and the URL of its server.
     pub(super) service_and_server: Option<(Arc<str>, Arc<str>)>,
     /// Exchanges as the client saw them.
@@ -94,6 +97,7 @@ impl TrafficObserver {
         ways.push(Box::new(RouteTraffic {
             entry_point: names.entry_point.cloned(),
             router: names.router.cloned(),
+            first_counted_at: SystemTime::now(),
             service_and_server: names
                 .service_and_server
                 .map(|(service, url)| (Arc::clone(service), Arc::clone(url))),
