@@ -60,6 +60,14 @@ pub(crate) fn run_drain_command(order: &str, args: &Arguments) -> ExitCode {
     if running.source == StaticConfigSource::Defaults {
         return crate::print_error_lines(NO_CONFIG_MESSAGE);
     }
+    if order == "drain" && running.is_last_ready(args.operands.first()) {
+        crate::print_notice(
+            "warning: this is the last ready node; after its drain, /ping fails on every node",
+        );
+        if !format.confirm("Drain it?") {
+            return crate::print_error("nothing was changed");
+        }
+    }
     match running.fetch_text(Request::post(path)) {
         Ok(who) => {
             // The response is `edge1 (process 812)` for the local node.
@@ -267,6 +275,16 @@ impl LocalNode {
         }
     }
 
+    /// Returns `true` if a node, by default this one, is the last ready one of its cluster. If that
+    /// cannot be read, the drain reports why.
+    fn is_last_ready(&self, name: Option<&String>) -> bool {
+        let nodes = self.send(Request::get("/nodes")).ok().and_then(|it| it.json().ok());
+        let nodes: Vec<Value> = nodes.unwrap_or_default();
+        let is_named =
+            |node: &Value| name.map_or(node["isLocal"] == true, |it| node["name"] == *it);
+        nodes.iter().any(|node| node["isLastReady"] == true && is_named(node))
+    }
+
     fn fetch_text(&self, request: http::request::Builder) -> Result<String, ExitCode> {
         let response = self.send(request).map_err(|error| self.report_error(&error))?;
         let text = String::from_utf8_lossy(&response.body).into_owned();
@@ -341,6 +359,7 @@ mod tests {
             version: "0.1.0".to_owned(),
             configuration_age: None,
             drift: None,
+            is_last_ready: false,
             config: Default::default(),
         };
         let nodes = [node("edge1", NodeStatus::Ready), node("e2", NodeStatus::Down)];

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alerting::AlertManager;
-use api::{ClusterNodes, MissingReason, NodeReporter};
+use api::{ClusterCondition, ClusterNodes, MissingReason, NodeReporter};
 use cluster::{Cluster, NodeQuery, NodeQueryError};
 use node::machine_drains::{self, MachineDrains};
 use replication::BoxFuture;
@@ -42,6 +42,13 @@ impl ClusterNodes for ApiNodes {
         let own_name = self.0.node_name();
         let nodes = if self.0.is_data_node() { Vec::new() } else { self.0.nodes() };
         nodes.into_iter().map(|node| node.name).filter(|name| *name != own_name).collect()
+    }
+
+    fn condition(&self) -> ClusterCondition {
+        ClusterCondition {
+            stopped_nodes: self.0.stopped_nodes(),
+            is_fully_drained: self.0.is_fully_drained(),
+        }
     }
 
     fn query(

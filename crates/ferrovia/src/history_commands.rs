@@ -1,6 +1,5 @@
 //! `ferrovia history`: lists and undoes the editor's changes through the command socket.
 
-use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -46,10 +45,7 @@ pub(crate) fn undo(args: &Arguments) -> ExitCode {
     };
     if let Some(effect) = lost_access_control(&socket, &entry) {
         crate::print_notice(&format!("warning: if you undo change {entry}, {effect}"));
-        let can_ask = OutputFormat::of(args) == OutputFormat::Text
-            && io::stdin().is_terminal()
-            && io::stderr().is_terminal();
-        if can_ask && !ask("Undo it? [y/N] ") {
+        if !OutputFormat::of(args).confirm("Undo it?") {
             return crate::print_error("nothing was changed");
         }
     }
@@ -82,13 +78,6 @@ fn lost_access_control(socket: &str, entry: &str) -> Option<String> {
     let preview: Value = serde_json::from_slice(&response.body).ok()?;
     let has_loss = items(&preview["routes"]["lostGuards"]).next().is_some();
     has_loss.then(|| text(&preview["summary"]).to_owned())
-}
-
-fn ask(question: &str) -> bool {
-    eprint!("{question}");
-    let mut reply = String::new();
-    io::stdin().read_line(&mut reply).is_ok()
-        && matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes")
 }
 
 fn describe(entry: &Value) -> String {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clients::{BufferedHttpResponse, form_encode};
 use command_line::Arguments;
 use http::{Request, StatusCode};
-use node::machine_drains::{MachineState, MachineStatus};
+use node::machine_drains::{MachineState, MachineStatus, abridge};
 use serde_json::{Value, json};
 use util::terminal::escape_line;
 
@@ -98,6 +98,7 @@ fn refresh(node: &LocalNode, path: &str, status: &mut MachineStatus) -> anyhow::
 
 fn describe(status: &MachineStatus) -> String {
     let count = |count, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let awaited = status.servers.iter().filter(|it| it.awaits_health);
     let mut parts = vec![match status.state {
         MachineState::Ready => match status.drained_as.first() {
             Some(name) => format!("covered by the drain of {name}"),
@@ -115,9 +116,14 @@ fn describe(status: &MachineStatus) -> String {
         {
             format!("resuming: waiting for {} of {} to go down", it.server, it.service)
         }
-        MachineState::Resuming => match status.servers.iter().find(|it| it.awaits_health) {
+        MachineState::Resuming => match awaited.min_by_key(|it| it.check_failure.is_none()) {
             Some(it) => {
-                format!("resuming: waiting for {} of {} to be healthy", it.server, it.service)
+                let result = it.check_failure.iter().map(|why| format!("; last check: {why}"));
+                let result = String::from_iter(result);
+                format!(
+                    "resuming: waiting for {} of {} to be healthy{result}",
+                    it.server, it.service
+                )
             }
             None if status.servers.is_empty() => "resuming: waiting for its servers".to_owned(),
             None => "resuming".to_owned(),
@@ -125,10 +131,18 @@ fn describe(status: &MachineStatus) -> String {
     }];
     if status.state == MachineState::Draining {
         parts.extend(status.deadline.iter().map(|time| format!("deadline {time}")));
-        parts.extend(status.last_server_of.iter().map(|it| format!("{it} has no other server")));
+        match status.last_server_of.len() {
+            0 => {}
+            1 => parts.push(format!("{} has no other server", abridge(&status.last_server_of))),
+            _ => parts.push(format!("{} have no other server", abridge(&status.last_server_of))),
+        }
     }
     if matches!(status.state, MachineState::Draining | MachineState::Drained) {
-        parts.extend(status.needed_by.iter().map(|it| format!("middleware {it} still needs it")));
+        match status.needed_by.len() {
+            0 => {}
+            1 => parts.push(format!("middleware {} still needs it", abridge(&status.needed_by))),
+            _ => parts.push(format!("middlewares {} still need it", abridge(&status.needed_by))),
+        }
     }
     parts.extend(status.missing_nodes.iter().map(|(node, why)| format!("node {node} {why}")));
     parts.join("; ")

@@ -1,5 +1,6 @@
 //! The output of commands: text, tables, or JSON with `--json`.
 
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use command_line::Arguments;
@@ -17,6 +18,17 @@ impl OutputFormat {
     /// Returns the format that the arguments select.
     pub(crate) fn of(args: &Arguments) -> Self {
         if args.is_set("json") { Self::Json } else { Self::Text }
+    }
+
+    /// Asks a user at a terminal whether to go on. A script is not asked, and goes on.
+    pub(crate) fn confirm(self, question: &str) -> bool {
+        if self == Self::Json || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return true;
+        }
+        eprint!("{question} [y/N] ");
+        let mut reply = String::new();
+        io::stdin().read_line(&mut reply).is_ok()
+            && matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes")
     }
 
     /// Prints one form of a result.

@@ -1,6 +1,7 @@
 //! The running server: the data plane, the control plane and their wiring.
 
 mod cluster_tasks;
+mod node_events;
 mod reconcile_entry_points;
 mod reload_reply;
 mod retirement;
@@ -232,6 +233,7 @@ impl ProxyServer {
             .reload_entry_points(&with_entry_points(&configuration, &self.requested_entry_points))
             .await;
         self.process.reconcile_recording(&configuration);
+        crate::status_handler::serve(&self.process);
         let request_log = self.process.request_log.as_deref();
         saturation::configure(&configuration, &self.data_plane, request_log);
         self.observers

@@ -66,12 +66,14 @@ export const serverButton = (service, { url, state }) =>
       `If ${service} has no other server, new clients get 503.`,
   });
 
-/** @param {{name: string, status: string}} node */
-export const nodeButton = ({ name, status }) =>
+/** @param {{name: string, status: string, isLastReady?: boolean}} node */
+export const nodeButton = ({ name, status, isLastReady }) =>
   ["ready", "drained"].includes(status)
     ? drainButton(name, status, ["nodes", name], {
         body: {},
-        warning: "The node fails `/ping`, so that load balancers move its traffic to other nodes.",
+        warning: isLastReady
+          ? "This is the last ready node. `/ping` will fail on every node, so load balancers have none left."
+          : "The node fails `/ping`, so that load balancers move its traffic to other nodes.",
       })
     : null;
 

@@ -56,7 +56,8 @@ export const selectedNode = () => new URLSearchParams(location.hash.split("?")[1
 /** Reads the data of the selected node, unless the parameters have another `node`. */
 async function read(segments, parameters, options, signal) {
   const node = selectedNode();
-  const isScoped = MERGED.includes(segments[0]) && (parameters?.node ?? node) === node;
+  const isMerged = MERGED.includes(segments[0]) || segments.at(-1) === "servers";
+  const isScoped = isMerged && (parameters?.node ?? node) === node;
   const url = address(segments, isScoped ? { ...parameters, node } : parameters);
   const response = await whileLoading(url, ask(url, options, signal));
   const detail = { path: url.pathname, headers: response.headers };
@@ -139,7 +140,7 @@ async function ask(url, options, signal) {
   return { json, headers: response.headers };
 }
 
-/** Changes as Ferrovia tells them: `configuration`, `health`, `diagnostics`, `alert`, and `any`. */
+/** Changes as Ferrovia tells them: `configuration`, `health`, `diagnostics`, `alert`, `recovery`, `node`, and `any`. */
 export const changes = new (class extends EventTarget {
   #source = null;
   #again = null;
@@ -165,7 +166,7 @@ export const changes = new (class extends EventTarget {
       this.dispatchEvent(new Event(kind));
       this.dispatchEvent(new Event("any"));
     };
-    for (const kind of ["configuration", "health", "diagnostics", "alert"]) {
+    for (const kind of ["configuration", "health", "diagnostics", "alert", "recovery", "node"]) {
       this.#source.addEventListener(kind, () => tell(kind));
     }
     // After a silence of any kind something may have been missed.

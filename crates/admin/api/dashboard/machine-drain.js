@@ -9,7 +9,8 @@ import { link, mark, remainingClients, section } from "./parts.js";
 
 /**
  * @typedef {{requests: number, connections: number, stickyClients: number}} Usage
- * @typedef {{protocol: string, service: string, remaining: Usage, awaitsHealth: boolean}} Member
+ * @typedef {{protocol: string, service: string, remaining: Usage, awaitsHealth: boolean,
+ *   checkFailure?: string}} Member
  * @typedef {object} Machine
  * @property {string} name
  * @property {keyof typeof STATES} state
@@ -26,6 +27,7 @@ const STATES = {
   drained: ["good", "Drained"],
   resuming: ["idle", "Resuming"],
 };
+const NAMES_MAX = 5;
 const DEADLINES = [
   ["", "None: wait for all clients"],
   ["30s", "30 seconds"],
@@ -108,22 +110,27 @@ function describe({ state, deadline, remaining, missingNodes, lastServerOf, need
   }[state];
   const closing = deadline && state === "draining" && moment(new Date(deadline));
   const problems = Object.entries(missingNodes).map(([node, why]) => `Node ${node} ${why}.`);
-  if (lastServerOf.length) problems.push(`No other server for ${lastServerOf.join(", ")}.`);
-  if (neededBy.length) problems.push(`Still needed by the middlewares ${neededBy.join(", ")}.`);
+  if (lastServerOf.length) problems.push(`No other server for ${abridge(lastServerOf)}.`);
+  if (neededBy.length) problems.push(`Still needed by the middlewares ${abridge(neededBy)}.`);
   return [
     h("p", {}, summary, closing ? ` Connections close at ${closing}.` : null),
     ...problems.map((text) => h("p", { class: "bad" }, text)),
-    ...servers.map(({ protocol, service, remaining, awaitsHealth }) =>
+    ...servers.map(({ protocol, service, remaining, awaitsHealth, checkFailure }) =>
       h(
         "div",
         { class: "below" },
         link("services", service, protocol),
         ` (${protocol.toUpperCase()}): `,
         awaitsHealth ? "not healthy yet" : remainingClients(remaining) || "no clients reported",
+        checkFailure ? ` (${checkFailure})` : null,
       ),
     ),
   ];
 }
+
+/** @param {string[]} names */
+const abridge = (names) =>
+  names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? " and others" : "");
 
 /**
  * @param {string} name

@@ -91,12 +91,13 @@ function objectSign({ status, health }) {
 export const serverMark = (server, isQuiet) => mark(...serverSign(server), isQuiet);
 export const serverTone = (server) => serverSign(server)[0];
 function serverSign(server) {
-  // Only the list of machines knows the clients of all nodes.
+  // Only the list of machines knows the clients of all the machine's services.
   if (server.drainedMachine) return ["idle", "Out of service"];
   if (server.remaining && ["UP", "DRAIN"].includes(server.status))
-    return ["idle", remainingClients(server.remaining) ? "Draining" : "Drained"];
-  if (server.status === "UP" && server.unreachable) return ["error", "Unreachable"];
-  if (server.status === "UP" && server.ejected) return ["error", "Ejected"];
+    return ["idle", server.isDrained ? "Drained" : "Draining"];
+  const has = (condition) => server[condition] || server.conditions?.includes(condition);
+  if (server.status === "UP" && has("unreachable")) return ["error", "Unreachable"];
+  if (server.status === "UP" && has("ejected")) return ["error", "Ejected"];
   if (server.status === "UP" && server.health) return STATES[server.health.state];
   if (isFailing(server)) return ["warning", "Failing"];
   return SERVER_STATUS[server.status] ?? ["idle", String(server.status)];
@@ -113,10 +114,12 @@ export const remainingClients = ({ requests, connections, stickyClients }) =>
 /** A server's role in its load balancer, or `null` for an ordinary one. */
 export function serverRole(server) {
   const { backup, tier, standby, unverified, inFlight, maxConnections, useClientPort } = server;
-  const { remaining, drainedMachine } = server;
+  const { remaining, drainedMachine, active = inFlight } = server;
+  const hasOtherClients = active > inFlight;
   const notes = [
     drainedMachine && `with machine ${drainedMachine}`,
-    remaining && !drainedMachine && `${remainingClients(remaining) || "no clients"} on this node`,
+    remaining && !drainedMachine && (remainingClients(remaining) || (server.isDrained && "no clients")),
+    server.unconfirmedNodes && `not confirmed by ${server.unconfirmedNodes.join(", ")}`,
     remaining && server.configuredWeight === 0 && "weight 0 (the site form's Drain switch)",
     backup ? "backup" : tier && `priority tier ${tier}`,
     standby && "on standby",
@@ -124,8 +127,8 @@ export function serverRole(server) {
     server.spillover && "spillover",
     unverified && "unverified",
     server.check && `check: ${server.check}`,
-    maxConnections && `${inFlight} of ${maxConnections} in use`,
-    !maxConnections && inFlight && `${inFlight} in flight`,
+    maxConnections && `${inFlight} of ${maxConnections} in use${hasOtherClients ? " on this node" : ""}`,
+    !maxConnections && inFlight !== undefined && active && `${active} in flight`,
     useClientPort && "client's port",
   ];
   return notes.filter(Boolean).join(", ") || null;
@@ -136,6 +139,7 @@ export const isFailing = ({ status, trouble }) => status === "UP" && Boolean(tro
 export function troubles({ status, outage, lastFailure, health }, isLong) {
   if (status === "DOWN" && outage) return `since ${moment(new Date(outage.time))}: ${outage.why}`;
   const isProblem = ["warning", "error"].includes(health?.state);
+  if (isProblem && health.node) return [`on ${health.node}: `, ...prose(health.cause)];
   if (isProblem && !health.time) return prose(health.cause);
   if (!lastFailure || (!isLong && !isProblem)) return null;
   return `last failure ${moment(new Date(lastFailure.time))}: ${lastFailure.why}`;

@@ -106,6 +106,10 @@ endpoints:
     summary: Send a test message to a destination
     body: Empty
     json: Empty
+  GET /api/status:
+    summary: Tell whether anything needs attention on any node
+    json: OverallStatusView
+    parameters: [node]
   GET /api/status/routers:
     summary: List the status of HTTP routers
     page: ObjectStatusView
@@ -157,7 +161,7 @@ endpoints:
   GET /api/http/servers:
     summary: List the servers of all HTTP services
     page: ServerListItem
-    parameters: [search, status, health]
+    parameters: [search, status, health, node]
   GET /api/http/services/{name}/servers:
     summary: List the servers of an HTTP service
     json: Vec<servers::ServerView>
@@ -194,7 +198,7 @@ endpoints:
   GET /api/tcp/servers:
     summary: List the servers of all TCP services
     page: Layer4ServerListItem
-    parameters: [search, status, health]
+    parameters: [search, status, health, node]
   GET /api/tcp/services/{name}/servers:
     summary: List the servers of a TCP service
     json: Vec<Layer4ServerView>
@@ -221,7 +225,7 @@ endpoints:
   GET /api/udp/servers:
     summary: List the servers of all UDP services
     page: Layer4ServerListItem
-    parameters: [search, status, health]
+    parameters: [search, status, health, node]
   GET /api/udp/services/{name}/servers:
     summary: List the servers of a UDP service
     json: Vec<Layer4ServerView>
@@ -277,7 +281,7 @@ endpoints:
   GET /api/requests:
     summary: Search recent requests
     json: requests::SearchView
-    parameters: [site, responseStatus, client, id, path, entryPoint, router, service, requestServer, minDuration, reason, waf,
+    parameters: [site, responseStatus, client, id, path, exactPath, entryPoint, router, service, requestServer, minDuration, reason, waf,
       from, to, requestOrder, limit, node]
   GET /api/traffic:
     summary: Get ten minutes of traffic
@@ -286,7 +290,7 @@ endpoints:
   GET /api/traffic/history:
     summary: Get up to 24 hours of traffic
     json: TrafficHistory
-    parameters: [hours, days, sites, entryPoint, router, service, node]
+    parameters: [hours, days, since, sites, entryPoint, router, service, node]
   GET /api/traffic/entrypoints:
     summary: List the last minute of each entry point
     page: RatesView
@@ -457,6 +461,7 @@ parameters:
   steps: {description: The number of most recent steps., schema: {type: integer, minimum: 1}}
   hours: {description: The length of the period., schema: {type: integer, minimum: 1, maximum: 24}}
   days: {description: Returns daily totals. Needs `site`., schema: {type: integer, minimum: 1, maximum: 30}}
+  since: {description: "Leaves out earlier requests. Exact for the start of a staging trial, otherwise to five minutes.", schema: {type: string, format: date-time}}
   sites: {name: site, description: "Up to 100 hostnames, separated by commas."}
   entryPoint: Selects an entry point.
   router: Selects a router.
@@ -466,6 +471,7 @@ parameters:
   client: An IP address or a CIDR range.
   id: A request ID.
   path: Filters by path.
+  exactPath: Filters by the whole path.
   requestServer: {name: server, description: "A server's host, host and port, or URL."}
   minDuration: A duration such as `500ms`.
   requestOrder: {name: sortBy, description: The order of the requests., schema: {type: string, enum: [time, duration, server]}}

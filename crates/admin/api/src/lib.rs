@@ -17,6 +17,9 @@
 //! - Site status: `service/status_reads.rs` serves the verdicts of the crate `site_status`
 //! - Stored alerts: `alert_source.rs` feeds the crate `alerting`, and `service/notifications.rs`
 //!   shows its state; `cluster_alerts.rs` adds stale nodes and lost access control
+//! - `ferrovia status`: `service/status_report.rs`, `service/site_report.rs`, `overall_state.rs`
+//! - A server's state on all nodes: `views/server_states.rs`
+//! - Which site or trial stored traffic belongs to: `traffic_owners.rs`
 //! - Recent requests: `requests/`; `requests/reader.rs` decides which a user sees
 //! - Other nodes: `service/cluster_reads.rs` queries them, `service/node_reporter.rs` replies,
 //!   `cluster_view/` has the reports, and each view merges its own
@@ -41,6 +44,7 @@ mod events;
 mod list_query;
 mod machine_drain;
 mod node_drain;
+mod overall_state;
 mod overload_alert;
 mod ping;
 mod prometheus;
@@ -58,12 +62,13 @@ mod views;
 pub use self::alert_source::NodeAlertSource;
 pub use self::background_tasks::{run_event_recorder, run_traffic_sampler};
 pub use self::certificate_orders::CertificateRenewer;
-pub use self::cluster_view::{ClusterNodes, MissingReason};
+pub use self::cluster_view::{ClusterCondition, ClusterNodes, MissingReason};
 pub use self::dashboard::DashboardService;
 pub use self::endpoints::OPENAPI;
 pub use self::events::EventJournal;
 pub use self::machine_drain::MachineDrainer;
 pub use self::node_drain::{NodeAdminState, NodeDrainer};
+pub use self::overall_state::OverallState;
 pub use self::ping::{PingCondition, PingService, ShutdownState};
 pub use self::prometheus::PrometheusService;
 pub use self::rest_provider::{RestConfigSender, RestService, decode_rest_config};

@@ -46,6 +46,8 @@ pub(crate) enum ApiRoute<'a> {
     /// Retries or renews an ACME order.
     CertificateRenewal,
     Status(StatusRoute<'a>),
+    /// Whether anything needs attention.
+    OverallStatus,
     /// Probes a site, by hostname.
     SiteCheck(Cow<'a, str>),
     SiteCheckSettings(Cow<'a, str>),
@@ -140,6 +142,7 @@ impl<'a> ApiRoute<'a> {
             ["sites", hostname, "mute"] => Self::SiteMute(decode_name(hostname)?),
             ["sites", hostname, "outages"] => Self::SiteOutages(decode_name(hostname)?),
             ["alerts"] => Self::Status(StatusRoute::Alerts),
+            ["status"] => Self::OverallStatus,
             ["status", kind] => {
                 Self::Status(StatusRoute::Objects(ConfigSection::parse("http", kind)?.http_kind()?))
             }
@@ -205,6 +208,18 @@ impl<'a> ApiRoute<'a> {
             | Self::Node(_) => method == Method::POST,
             _ => false,
         }
+    }
+
+    /// Returns `true` if a `GET` responds with servers.
+    pub(crate) fn lists_servers(&self) -> bool {
+        matches!(
+            self,
+            Self::AllServers
+                | Self::Servers(_)
+                | Self::Server(..)
+                | Self::AllLayer4Servers(_)
+                | Self::Layer4Servers(..)
+        )
     }
 
     /// Returns `true` if the response has verdicts, which a recheck may clear.

@@ -13,6 +13,7 @@ use routing::LoadBalancer;
 use routing::compile::RuntimeStatus;
 use serde::Deserialize;
 
+use crate::views::server_states::ClusterServers;
 use crate::views::servers;
 
 /// Request body of a server override.
@@ -53,7 +54,8 @@ pub type OverrideWriter = Arc<
         + Sync,
 >;
 
-/// Applies an override to a server and responds with all servers of its service.
+/// Applies an override to a server and responds with all servers of its service, as this node
+/// sees them.
 pub(crate) async fn handle_override(
     writer: Option<&OverrideWriter>,
     runtime: &RuntimeStatus,
@@ -62,7 +64,9 @@ pub(crate) async fn handle_override(
     body: &[u8],
 ) -> ApiResponse {
     match apply_override(writer, runtime, service, url, body).await {
-        Ok(balancer) => ApiResponse::json(&servers::list(balancer)),
+        Ok(balancer) => {
+            ApiResponse::json(&servers::list(service, balancer, &ClusterServers::default()))
+        }
         Err((status, message)) => ApiResponse::error(status, &message),
     }
 }
@@ -72,14 +76,16 @@ pub(crate) fn servers_response(
     runtime: &RuntimeStatus,
     service: &str,
     url: Option<&str>,
+    cluster: &ClusterServers,
 ) -> ApiResponse {
     let balancer = match find_balancer(runtime, service) {
         Ok(balancer) => balancer,
         Err((status, message)) => return ApiResponse::error(status, &message),
     };
-    let Some(url) = url else { return ApiResponse::json(&servers::list(balancer)) };
+    let servers = servers::list(service, balancer, cluster);
+    let Some(url) = url else { return ApiResponse::json(&servers) };
     let index = balancer.servers.iter().position(|server| matches_url(&server.url, url));
-    match index.and_then(|index| servers::list(balancer).into_iter().nth(index)) {
+    match index.and_then(|index| servers.get(index)) {
         Some(server) => ApiResponse::json(&server),
         None => ApiResponse::error(StatusCode::NOT_FOUND, &format!("server not found: {url}")),
     }

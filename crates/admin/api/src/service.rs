@@ -10,6 +10,8 @@ mod notifications;
 mod object_reads;
 mod read_access;
 mod responses;
+mod server_reads;
+mod site_report;
 mod status_reads;
 mod status_report;
 mod writes;
@@ -34,9 +36,7 @@ use tokio::sync::watch;
 use self::cluster_reads::{ClusterAccess, covers_cluster};
 pub use self::node_reporter::NodeReporter;
 pub(crate) use self::node_reporter::own_findings;
-use self::responses::{
-    explain_response, layer4_servers_response, not_found_response, object_response, page_response,
-};
+use self::responses::{explain_response, not_found_response, object_response, page_response};
 pub use self::writes::ActionHandlers;
 use crate::certificate_orders::{CertificateOrders, OrderView};
 use crate::cluster_view::NodeReplies;
@@ -47,12 +47,8 @@ use crate::used_by_index::UsedByIndex;
 use crate::version::{VersionInfo, VersionView};
 use crate::views::entry_points::EntryPointView;
 use crate::views::overview::OverviewView;
-use crate::views::{
-    self, RawData, certificates, diagnostics, entry_points, layer4, search, servers,
-};
-use crate::{
-    EventJournal, debug, endpoints, events, machine_drain, server_overrides, support_dump,
-};
+use crate::views::{self, RawData, certificates, diagnostics, entry_points, search};
+use crate::{EventJournal, debug, endpoints, events, machine_drain, support_dump};
 
 /// Handler for `/api/explain`. Takes a JSON query and returns a JSON explanation or an error
 /// message.
@@ -338,11 +334,12 @@ impl StateHandlers {
             ApiRoute::Search => {
                 ApiResponse::json(&search::find(&list_query, runtime, configuration, diagnostics))
             }
-            ApiRoute::AllServers => {
-                page_response(servers::list_all(runtime, &list_query), |view| view)
-            }
-            ApiRoute::AllLayer4Servers(section) => {
-                page_response(layer4::list_all_servers(runtime, section, &list_query), |view| view)
+            ApiRoute::AllServers
+            | ApiRoute::Servers(_)
+            | ApiRoute::Server(..)
+            | ApiRoute::AllLayer4Servers(_)
+            | ApiRoute::Layer4Servers(..) => {
+                server_reads::respond(&route, &state, &list_query, replies)
             }
             // Traefik does not support searching or sorting this list.
             ApiRoute::EntryPoints => {
@@ -361,15 +358,6 @@ impl StateHandlers {
                     None => not_found_response("source", &name),
                 }
             }
-            ApiRoute::Servers(service) => {
-                server_overrides::servers_response(runtime, &service, None)
-            }
-            ApiRoute::Server(service, url) => {
-                server_overrides::servers_response(runtime, &service, Some(&url))
-            }
-            ApiRoute::Layer4Servers(section, name) => {
-                layer4_servers_response(runtime, section, &name)
-            }
             ApiRoute::Certificates => {
                 page_response(certificates::list(runtime, &list_query), |it| self.orders.view(it))
             }
@@ -386,7 +374,9 @@ impl StateHandlers {
                 views::traffic_history::respond(self.traffic.archive(), index, query, replies)
             }
             ApiRoute::LocalRoots | ApiRoute::LocalRoot(_) => ApiResponse::not_found(),
-            ApiRoute::Requests | ApiRoute::Machines(_) => ApiResponse::not_found(),
+            ApiRoute::Requests | ApiRoute::Machines(_) | ApiRoute::OverallStatus => {
+                ApiResponse::not_found()
+            }
             ApiRoute::DebugVariables => debug::expvar_response(),
             ApiRoute::Profile(name) => debug::pprof_response(name),
             ApiRoute::Purge(_)

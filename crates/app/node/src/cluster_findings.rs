@@ -28,7 +28,9 @@ pub async fn run_reporter(
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let nodes = cluster.nodes();
-        let mut found = silent.update_findings(&nodes, SystemTime::now());
+        let mut found = silent.update_findings(&nodes, SystemTime::now(), |node| {
+            cluster.has_other_secret(&node.address)
+        });
         found.extend(nodes.iter().filter_map(drift_finding));
         found.extend(revisions.update(&nodes));
         let delay = alert_delay();
@@ -165,7 +167,12 @@ impl SkewedClocks {
 struct DownNodes(BTreeMap<String, (SystemTime, u32)>);
 
 impl DownNodes {
-    fn update_findings(&mut self, nodes: &[NodeInfo], now: SystemTime) -> Vec<Diagnostic> {
+    fn update_findings(
+        &mut self,
+        nodes: &[NodeInfo],
+        now: SystemTime,
+        has_other_secret: impl Fn(&NodeInfo) -> bool,
+    ) -> Vec<Diagnostic> {
         let down = nodes.iter().filter(|node| node.status == NodeStatus::Down);
         let down: Vec<&NodeInfo> = down.collect();
         self.0.retain(|name, _| down.iter().any(|node| node.name == *name));
@@ -174,11 +181,20 @@ impl DownNodes {
             let (since, looks) = self.0.entry(node.name.clone()).or_insert((now, 0));
             *looks = looks.saturating_add(1);
             if *looks >= DOWN_CHECKS_MIN {
-                found.push(node_down_finding(node, *since));
+                found.push(match has_other_secret(node) {
+                    true => other_secret_finding(node),
+                    false => node_down_finding(node, *since),
+                });
             }
         }
         found
     }
+}
+
+fn other_secret_finding(NodeInfo { name, address, .. }: &NodeInfo) -> Diagnostic {
+    Diagnostic::error("silent-node", format!("{address} responds, but has another cluster secret"))
+        .with_object((DiagnosticObjectKind::Node, &name))
+        .with_hint("give all control nodes the same cluster.secretFile, and restart those that had another")
 }
 
 fn node_down_finding(
@@ -246,6 +262,7 @@ mod tests {
             version: String::new(),
             configuration_age: None,
             drift: None,
+            is_last_ready: false,
             config: Default::default(),
         }
     }
@@ -274,7 +291,7 @@ mod tests {
         let mut silent = DownNodes::default();
         let mut look = |status, seconds| {
             let now = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-            let found = silent.update_findings(&[node(status)], now);
+            let found = silent.update_findings(&[node(status)], now, |_| false);
             found.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         assert!(look(NodeStatus::Down, 60).is_empty() && look(NodeStatus::Down, 61).is_empty());

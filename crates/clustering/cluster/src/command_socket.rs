@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +20,8 @@ use crate::membership::NodeInfo;
 use crate::node_http_server::serve_connection;
 use crate::{COMMAND_SOCKET_NAME, Cluster, NodeSettings, Persistence};
 
-/// Builds the report of `ferrovia status`.
-pub type StatusHandler = Box<dyn Fn(Cluster) -> BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>;
+/// Builds the report of `ferrovia status`. Takes the name of a site, if any.
+pub type StatusHandler = Arc<dyn Fn(Cluster, Option<String>) -> JsonOutput + Send + Sync>;
 
 /// Handles the request of a command for the editor, and returns the output. May block.
 pub type EditorHandler = Box<dyn Fn(&[u8]) -> Result<String, String> + Send + Sync>;
@@ -31,9 +31,8 @@ pub type LocalCaHandler = Box<dyn Fn(String, Option<String>) -> CommandOutput + 
 type CommandOutput = BoxFuture<'static, Result<String, String>>;
 
 /// Handles `ferrovia machine`. Takes the machine's name and the change, if any, and returns JSON.
-pub type MachineHandler =
-    Box<dyn Fn(Option<String>, Option<Vec<u8>>) -> MachineOutput + Send + Sync>;
-type MachineOutput = BoxFuture<'static, Result<Vec<u8>, (StatusCode, String)>>;
+pub type MachineHandler = Box<dyn Fn(Option<String>, Option<Vec<u8>>) -> JsonOutput + Send + Sync>;
+type JsonOutput = BoxFuture<'static, Result<Vec<u8>, (StatusCode, String)>>;
 
 impl Cluster {
     pub fn set_machine_handler(&self, handler: MachineHandler) {
@@ -54,13 +53,9 @@ impl Cluster {
         let _ = self.history_handler.set(handler);
     }
 
-    /// Sets the handler, once the node has started.
+    /// Sets or replaces the handler.
     pub fn set_status_handler(&self, handler: StatusHandler) {
-        let _ = self.status_handler.set(handler);
-    }
-
-    async fn status_report(&self) -> Option<Vec<u8>> {
-        self.status_handler.get()?(self.clone()).await
+        *self.status_handler.lock().unwrap_or_else(PoisonError::into_inner) = Some(handler);
     }
 }
 
@@ -126,12 +121,8 @@ async fn handle_command(
     let parts: Vec<&str> = parts.iter().map(|part| &**part).collect();
     match (method, &parts[..]) {
         (&Method::GET, ["nodes"]) => (StatusCode::OK, list_nodes(cluster)),
-        (&Method::GET, ["status"]) => match cluster.status_report().await {
-            Some(report) => (StatusCode::OK, report.into()),
-            None => {
-                (StatusCode::SERVICE_UNAVAILABLE, "the instance is starting or stopping".into())
-            }
-        },
+        (&Method::GET, ["status"]) => handle_status(cluster, None).await,
+        (&Method::GET, ["status", site]) => handle_status(cluster, Some(site)).await,
         (&Method::POST, ["nodes", "drain"]) => {
             handle_drain(cluster, &cluster.membership.node_name(), true).await
         }
@@ -170,6 +161,14 @@ async fn handle_command(
     }
 }
 
+async fn handle_status(cluster: &Cluster, site: Option<&str>) -> (StatusCode, Bytes) {
+    let handler = cluster.status_handler.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let Some(handler) = handler else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the instance is starting".into());
+    };
+    json_response(handler(cluster.clone(), site.map(str::to_owned))).await
+}
+
 async fn handle_ca(cluster: &Cluster, command: &str, operand: Option<&str>) -> (StatusCode, Bytes) {
     let Some(handler) = cluster.local_ca_handler.get() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the instance is starting".into());
@@ -189,7 +188,10 @@ async fn handle_machine(
     let Some(handler) = cluster.machine_handler.get() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the instance is starting".into());
     };
-    let output = handler(name.map(str::to_owned), change);
+    json_response(handler(name.map(str::to_owned), change)).await
+}
+
+async fn json_response(output: JsonOutput) -> (StatusCode, Bytes) {
     match output.await {
         Ok(json) => (StatusCode::OK, json.into()),
         Err((status, message)) => (status, message.into()),
@@ -213,11 +215,16 @@ fn list_nodes(cluster: &Cluster) -> Bytes {
         node: NodeInfo,
         #[serde(rename = "keyIds", skip_serializing_if = "Option::is_none")]
         key_ids: Option<Vec<String>>,
+        #[serde(rename = "isLocal", skip_serializing_if = "std::ops::Not::not")]
+        is_local: bool,
     }
 
-    let mut key_ids = cluster.membership.member_key_ids();
-    let rows =
-        cluster.nodes().into_iter().map(|node| Row { key_ids: key_ids.remove(&node.name), node });
+    let (own_name, mut key_ids) = (cluster.node_name(), cluster.membership.member_key_ids());
+    let rows = cluster.nodes().into_iter().map(|node| Row {
+        key_ids: key_ids.remove(&node.name),
+        is_local: node.name == own_name,
+        node,
+    });
     serde_json::to_vec(&Vec::from_iter(rows)).unwrap_or_default().into()
 }
 

@@ -133,6 +133,7 @@ impl DataNodeRegistry {
             version: hello.version.clone(),
             configuration_age: None,
             drift: None,
+            is_last_ready: false,
             config: report.status.clone().bounded(),
         };
         let entry = DataNodeState {

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use clients::{HttpClientOptions, HttpVersionPolicy, OutboundHttpClient, Url};
+use clients::{HttpClientOptions, HttpRequestError, HttpVersionPolicy, OutboundHttpClient, Url};
 use http::StatusCode;
 use replication::Scope;
 use tokio::task::AbortHandle;
-use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::{self, ClientConfig};
 
 use crate::Cluster;
 use crate::peer_message::{PeerMessage, send};
@@ -112,7 +112,9 @@ async fn send_heartbeats(cluster: Cluster, address: String, client: OutboundHttp
             data: cluster.data_nodes.reports_to_relay(),
             ..PeerMessage::new(&cluster)
         };
-        match send(&cluster, &client, &message).await {
+        let result = send(&cluster, &client, &message).await;
+        membership.set_secret_mismatch(&address, result.as_ref().is_err_and(is_secret_mismatch));
+        match result {
             Ok(PeerMessage { hello, .. }) if !hello.keeps_own_record() => {
                 cluster.unsupported_peers.log(&hello.name);
                 batches.clear();
@@ -147,6 +149,13 @@ async fn send_heartbeats(cluster: Cluster, address: String, client: OutboundHttp
             () = membership.probe_signal.notified(), if is_unreachable => Vec::new(),
         };
     }
+}
+
+/// Certificates derive from the secret, so a node with another secret has an invalid one.
+fn is_secret_mismatch(error: &HttpRequestError) -> bool {
+    let HttpRequestError::Tls { source, .. } = error else { return false };
+    let cause = source.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>());
+    matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }
 
 /// Handles another control node's heartbeat.

@@ -88,6 +88,7 @@ use self::data_node_server::{DATA_ROLE, DataNodeRegistry};
 use self::documents::Documents;
 pub use self::lifecycle::StartError;
 pub use self::local_storage::Persistence;
+use self::member_records::Role;
 use self::membership::Membership;
 pub use self::membership::{ConfigDrift, NodeInfo, NodeStatus};
 pub use self::migrations::snapshot_files::SnapshotFiles;
@@ -172,7 +173,7 @@ pub struct Cluster {
     history_handler: Arc<OnceLock<EditorHandler>>,
     local_ca_handler: Arc<OnceLock<LocalCaHandler>>,
     machine_handler: Arc<OnceLock<MachineHandler>>,
-    status_handler: Arc<OnceLock<StatusHandler>>,
+    status_handler: Arc<Mutex<Option<StatusHandler>>>,
 }
 
 /// A reload request. The sender waits for the body of the reply, or for what was rejected.
@@ -259,7 +260,29 @@ impl Cluster {
         }
         self.add_heads(&mut nodes);
         nodes.extend(self.membership.complete_data_nodes(self.data_nodes.list()));
+        node_drain::mark_last_ready(&mut nodes);
         nodes
+    }
+
+    /// Returns the names of the nodes that are down after they announced their shutdown. Unlike a
+    /// silent node, they are known to have no clients.
+    pub fn stopped_nodes(&self) -> Vec<String> {
+        let down = self.nodes().into_iter().filter(|node| node.status == NodeStatus::Down);
+        let directory = &self.membership.lock_table().directory;
+        let has_left = |node: &NodeInfo| {
+            let role = if node.role == DATA_ROLE { Role::Data } else { Role::Control };
+            directory.get(role, &node.name).is_some_and(|member| member.has_left)
+        };
+        down.filter(has_left).map(|node| node.name).collect()
+    }
+
+    /// Returns `true` if the control node at an address responds, but with another secret.
+    pub fn has_other_secret(&self, address: &str) -> bool {
+        self.membership
+            .lock_table()
+            .peers
+            .iter()
+            .any(|it| it.address == address && it.has_other_secret)
     }
 
     /// Returns the names of the members that lack this node's first secret, or its token.

@@ -105,6 +105,9 @@ pub struct NodeInfo {
     /// For control nodes whose dynamic configuration differs.
     #[serde(default, rename = "configurationDrift", skip_serializing_if = "Option::is_none")]
     pub drift: Option<ConfigDrift>,
+    /// Whether it is the only ready one of several nodes, so that its drain would leave none.
+    #[serde(default, rename = "isLastReady", skip_serializing_if = "std::ops::Not::not")]
+    pub is_last_ready: bool,
     #[serde(flatten)]
     pub config: crate::config_status::ConfigStatus,
 }
@@ -288,6 +291,12 @@ impl Membership {
         self.lock_table().peers.iter_mut().for_each(|it| it.is_probed |= it.address == address);
     }
 
+    pub(crate) fn set_secret_mismatch(&self, address: &str, has_other_secret: bool) {
+        for peer in self.lock_table().peers.iter_mut().filter(|it| it.address == address) {
+            peer.has_other_secret = has_other_secret;
+        }
+    }
+
     pub(crate) fn has_probed_seeds(&self) -> bool {
         self.lock_table().peers.iter().all(|peer| peer.is_probed || !peer.is_seed())
     }
@@ -361,6 +370,7 @@ fn down_node(role: Role, name: &str, address: &str, version: &str) -> NodeInfo {
         configuration_age: None,
         config: Default::default(),
         drift: None,
+        is_last_ready: false,
     }
 }
 

@@ -6,7 +6,7 @@ use http::StatusCode;
 use tokio::time::Instant;
 
 use crate::Cluster;
-use crate::membership::NodeStatus;
+use crate::membership::{NodeInfo, NodeStatus};
 
 /// Why a node's drain state did not change.
 #[derive(Debug, thiserror::Error)]
@@ -58,6 +58,22 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Err(DrainError::Unconfirmed(name.to_owned()))
+    }
+
+    /// Returns `true` if drains have left none of several nodes ready. A data node cannot tell,
+    /// because it does not know the other data nodes.
+    pub fn is_fully_drained(&self) -> bool {
+        let nodes = self.nodes();
+        let has = |status| nodes.iter().any(|node| node.status == status);
+        !self.is_data_node && nodes.len() > 1 && has(NodeStatus::Drained) && !has(NodeStatus::Ready)
+    }
+}
+
+pub(crate) fn mark_last_ready(nodes: &mut [NodeInfo]) {
+    let has_others = nodes.len() > 1;
+    let mut ready = nodes.iter_mut().filter(|node| node.status == NodeStatus::Ready);
+    if let (Some(only), None) = (ready.next(), ready.next()) {
+        only.is_last_ready = has_others;
     }
 }
 

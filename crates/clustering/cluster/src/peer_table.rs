@@ -57,6 +57,8 @@ pub(crate) struct Peer {
     pub(crate) is_own: bool,
     /// Whether a heartbeat has succeeded or failed.
     pub(crate) is_probed: bool,
+    /// Whether the last heartbeat reached a process that has none of this node's secrets.
+    pub(crate) has_other_secret: bool,
     pub(crate) clock_offset: Option<i64>,
     last_heartbeat_at: Option<Instant>,
     /// Since when another process at this address has used this node's name, as the old process of

@@ -25,6 +25,8 @@ pub(crate) struct Work {
     pub(crate) started_at: Instant,
     /// Set once the response has started.
     pub(crate) status: Cell<Option<StatusCode>>,
+    /// The endpoint ID of the server of its latest attempt.
+    pub(crate) server_id: Cell<Option<u64>>,
     pub(crate) is_aborted: Cell<bool>,
     has_own_client_socket: bool,
     has_own_upstream_socket: Cell<bool>,
@@ -66,6 +68,7 @@ impl Work {
             load: Arc::clone(load),
             started_at,
             status: Cell::new(None),
+            server_id: Cell::new(None),
             is_aborted: Cell::new(false),
             has_own_client_socket,
             has_own_upstream_socket: Cell::new(true),
@@ -207,6 +210,7 @@ impl Work {
             path: String::from_utf8_lossy(path).into_owned(),
             router: Arc::clone(&description.router),
             service: Arc::clone(&self.load.name),
+            server_id: self.server_id.get(),
             status: self.status.get().map(|status| status.as_u16()),
         })
     }

@@ -28,6 +28,7 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
         process.peer_catalogs =
             peer_catalogs::subscribe(&cluster, configuration, state.clone()).await;
         process.cluster_access_rules = Some(node::access_rules::subscribe(&cluster));
+        tokio::spawn(super::node_events::record(cluster.clone(), process.journal.clone()));
         tokio::spawn(config_drift::monitor(cluster.clone(), state.clone()));
         let editor = Arc::clone(&process.editor);
         let lacks_files = move |state: &control::ControlPlaneState| {

@@ -1,6 +1,6 @@
 //! `ferrovia machine`: it exits with 0 only when a reboot is safe.
 
-mod fixture;
+pub(crate) mod fixture;
 
 use std::io::Write;
 use std::net::UdpSocket;

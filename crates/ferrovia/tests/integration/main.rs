@@ -76,6 +76,7 @@ mod nginx_upstream;
 mod ntlm_upstreams;
 mod on_demand_tls;
 mod openid;
+mod operator_views;
 mod overload;
 mod package;
 mod php;

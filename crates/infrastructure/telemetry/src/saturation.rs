@@ -175,9 +175,14 @@ pub struct InFlightRequest {
     pub path: String,
     pub router: Arc<str>,
     pub service: Arc<str>,
+    /// The endpoint ID of the server of its latest attempt.
+    pub server_id: Option<u64>,
     /// `None` until the response starts.
     pub status: Option<u16>,
 }
+
+/// A worker lists this many of a server's requests that wait, and as many that stream.
+pub const IN_FLIGHT_LISTED_PER_GROUP: usize = 10;
 
 type ServiceKey = (ServiceProtocol, Arc<str>);
 

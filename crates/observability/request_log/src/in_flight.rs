@@ -1,28 +1,42 @@
 //! The oldest requests in flight, redacted and filtered like finished ones.
 
-use telemetry::saturation::InFlightRequest;
+use std::sync::Arc;
+
+use foldhash::HashMap;
+use telemetry::saturation::{IN_FLIGHT_LISTED_PER_GROUP, InFlightRequest};
 
 use crate::log::RequestLog;
 use crate::redaction::append_host_and_path;
-use crate::search::{RequestFilter, matches_site};
+use crate::search::{RequestFilter, matches_server, matches_site};
+
+/// The oldest requests in flight that match a filter.
+#[derive(Default)]
+pub struct InFlightMatches {
+    /// In any order, each with the URL of its server, which can contain credentials.
+    pub requests: Vec<(InFlightRequest, Option<Arc<str>>)>,
+    /// Whether an empty list proves that no request matches.
+    pub is_conclusive: bool,
+}
 
 impl RequestLog {
-    /// Returns the matches in any order. It blocks until the workers have replied.
+    /// Blocks until the workers have replied. `server_url` looks up an endpoint ID.
     pub fn search_in_flight(
         &self,
         filter: &RequestFilter,
         can_view_client_ips: &dyn Fn(&str) -> bool,
-    ) -> Vec<InFlightRequest> {
+        server_url: &dyn Fn(u64) -> Option<Arc<str>>,
+    ) -> InFlightMatches {
         // The other conditions need the record of a finished request.
         let RequestFilter {
             hostname,
             client_ip_range,
-            path,
+            path: _,
+            exact_path: _,
             router,
             service,
+            server,
+            duration_min,
             status: None,
-            server: None,
-            duration_min: None,
             request_id: None,
             entry_point: None,
             reason: None,
@@ -31,20 +45,43 @@ impl RequestLog {
             end_time_max: None,
         } = filter
         else {
-            return Vec::new();
+            return InFlightMatches::default();
+        };
+        let is_in_group = |(request, url): &(InFlightRequest, Option<Arc<str>>)| {
+            service.as_deref().is_none_or(|name| *request.service == *name)
+                && server
+                    .as_deref()
+                    .is_none_or(|name| url.as_deref().is_some_and(|url| matches_server(url, name)))
+                && duration_min.is_none_or(|it| request.age >= it)
         };
         let is_match = |request: &InFlightRequest| {
             hostname.as_deref().is_none_or(|site| matches_site(&request.host, site))
                 && router.as_deref().is_none_or(|name| *request.router == *name)
-                && service.as_deref().is_none_or(|name| *request.service == *name)
-                && path.as_deref().is_none_or(|part| request.path.contains(part))
+                && filter.matches_path(&request.path)
                 && client_ip_range.is_none_or(|range| {
                     can_view_client_ips(&request.host) && range.contains(request.client)
                 })
         };
-        let requests = self.in_flight_source.get().map(|source| source()).unwrap_or_default();
-        requests.into_iter().map(redact).filter(is_match).collect()
+        let listed = self.in_flight_source.get().map(|source| source()).unwrap_or_default();
+        let with_url = |request: InFlightRequest| {
+            let url = request.server_id.and_then(server_url);
+            (redact(request), url)
+        };
+        let mut requests = Vec::from_iter(listed.into_iter().map(with_url).filter(is_in_group));
+        let may_be_cut = has_full_group(requests.iter().map(|(request, _)| request));
+        requests.retain(|(request, _)| is_match(request));
+        InFlightMatches { is_conclusive: !may_be_cut || !requests.is_empty(), requests }
     }
+}
+
+/// Returns `true` if a worker may have left out younger requests.
+fn has_full_group<'a>(mut requests: impl Iterator<Item = &'a InFlightRequest>) -> bool {
+    let mut counts = HashMap::<_, usize>::default();
+    requests.any(|it| {
+        let count = counts.entry((&it.service, it.server_id, it.status.is_some())).or_default();
+        *count += 1;
+        *count >= IN_FLIGHT_LISTED_PER_GROUP
+    })
 }
 
 fn redact(request: InFlightRequest) -> InFlightRequest {

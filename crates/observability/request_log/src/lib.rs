@@ -25,8 +25,9 @@ mod timings;
 mod top_lists;
 
 pub use self::batch::{Entry, LoggedRequest, Note, RouteNames, UpstreamCall};
+pub use self::in_flight::InFlightMatches;
 pub use self::log::{LogSnapshot, RequestLog};
 pub use self::recorder::RequestRecorder;
 pub use self::search::{RequestFilter, Search, StatusFilter};
-pub use self::timings::Timing;
+pub use self::timings::{TIMING_PERIOD, Timing};
 pub use self::top_lists::{ErrorKey, TopList};

@@ -1,7 +1,7 @@
 //! Finds the requests that match a filter.
 
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, SystemTime};
 
 use foldhash::HashMap;
@@ -12,7 +12,7 @@ use util::url::{UrlParts, split_host_port};
 use crate::batch::{LoggedRequest, Note};
 use crate::log::LogSnapshot;
 use crate::redaction::ELLIPSIS;
-use crate::timings::{ID, group_ids};
+use crate::timings::{ID, TIMING_PERIOD, group_ids};
 
 /// The conditions of a search. A request must meet all that are set.
 #[derive(Debug, Default)]
@@ -24,6 +24,8 @@ pub struct RequestFilter {
     pub request_id: Option<String>,
     /// A part of the masked path, in which `{id}` stands for any ID.
     pub path: Option<String>,
+    /// The whole masked path, in which `{id}` stands for any ID.
+    pub exact_path: Option<String>,
     pub entry_point: Option<String>,
     pub router: Option<String>,
     pub service: Option<String>,
@@ -49,6 +51,8 @@ pub enum StatusFilter {
 pub struct Search<'a> {
     pub(crate) snapshot: &'a LogSnapshot,
     can_view_client_ips: &'a dyn Fn(&str) -> bool,
+    /// The filter's period for timings. Without a start, it is [`TIMING_PERIOD`] long.
+    pub(crate) timed_period: Range<SystemTime>,
     /// Newest first.
     pub(crate) matches: Vec<(SystemTime, LoggedRequest<'a>)>,
 }
@@ -62,24 +66,29 @@ impl<'a> Search<'a> {
         filter: &RequestFilter,
         can_view_client_ips: &'a dyn Fn(&str) -> bool,
     ) -> Self {
-        let mut search = Self { snapshot, can_view_client_ips, matches: Vec::new() };
+        let now = SystemTime::now();
+        let end = filter.end_time_max.map_or(now, |end| end.min(now));
+        let timed_period = filter.end_time_min.unwrap_or(end - TIMING_PERIOD)..end;
+        let mut search = Self { snapshot, can_view_client_ips, timed_period, matches: Vec::new() };
         let mut known_paths = HashMap::default();
         for request in snapshot.requests() {
             let has_client = |network: IpRange| {
                 search.visible_client_ip(&request).is_some_and(|it| network.contains(it))
             };
-            let has_path = |part: &str| {
+            let mut has_path = || {
                 // Masking is slow, and most paths fail without it.
                 let path = request.unmasked_path();
-                part.split(ELLIPSIS).flat_map(|it| it.split(ID)).all(|piece| path.contains(piece))
-                    && *known_paths.entry(path).or_insert_with(|| {
-                        let masked = request.masked_path();
-                        masked.contains(part) || group_ids(&masked).contains(part)
-                    })
+                let parts = filter.path.iter().chain(&filter.exact_path);
+                let mut pieces =
+                    parts.flat_map(|it| it.split(ELLIPSIS)).flat_map(|it| it.split(ID));
+                pieces.all(|piece| path.contains(piece))
+                    && *known_paths
+                        .entry(path)
+                        .or_insert_with(|| filter.matches_path(&request.masked_path()))
             };
             if filter.matches_public_fields(&request)
                 && filter.client_ip_range.is_none_or(has_client)
-                && filter.path.as_deref().is_none_or(has_path)
+                && (!filter.has_path() || has_path())
             {
                 search.matches.push((request.entry.ended_at(), request));
             }
@@ -103,6 +112,18 @@ impl<'a> Search<'a> {
 }
 
 impl RequestFilter {
+    /// Returns `true` if it has a condition on the path.
+    pub fn has_path(&self) -> bool {
+        self.path.is_some() || self.exact_path.is_some()
+    }
+
+    pub(crate) fn matches_path(&self, masked: &str) -> bool {
+        [masked, &group_ids(masked)].into_iter().any(|path| {
+            self.path.as_deref().is_none_or(|part| path.contains(part))
+                && self.exact_path.as_deref().is_none_or(|whole| path == whole)
+        })
+    }
+
     fn matches_public_fields(&self, request: &LoggedRequest<'_>) -> bool {
         let (entry, route, notes) = (request.entry, request.route(), || request.notes().iter());
         let has_router = |name: &str| {
@@ -135,7 +156,7 @@ impl RequestFilter {
 }
 
 /// Ignores the credentials and the query of the URL, so that a search cannot reveal them.
-fn matches_server(url: &str, name: &str) -> bool {
+pub(crate) fn matches_server(url: &str, name: &str) -> bool {
     let (url, name) = (UrlParts::split(url), UrlParts::split(name));
     let address = url.host_port();
     [address, split_host_port(address).0].iter().any(|it| it.eq_ignore_ascii_case(name.host_port()))

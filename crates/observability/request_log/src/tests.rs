@@ -76,7 +76,11 @@ fn median_to_the_head_ignores_streams_and_old_requests_and_groups_ids() {
         (served("/product/2", 0, 2, 60), 2),
         (served("/product/3", 0, 30_000, 30), 1),
     ]);
-    let mut timings = Search::new(&snapshot, &RequestFilter::default(), &|_| true).path_timings();
+    let recent = Search::new(&snapshot, &RequestFilter::default(), &|_| true).path_timings();
+    assert_eq!(Vec::from_iter(recent.iter().map(|(_, timing)| timing.count)), [3]);
+    let end_time_min = Some(std::time::UNIX_EPOCH);
+    let whole_log = RequestFilter { end_time_min, ..RequestFilter::default() };
+    let mut timings = Search::new(&snapshot, &whole_log, &|_| true).path_timings();
     timings.sort_by_key(|(_, timing)| timing.median_head);
     let [((_, path), timing), (_, rare)] = &timings[..] else { panic!("two groups") };
     assert_eq!(rare.median_head, Some(Duration::from_millis(5 + 2000)));
@@ -102,6 +106,32 @@ fn median_to_the_head_ignores_streams_and_old_requests_and_groups_ids() {
     let timings = Search::new(&snapshot, &RequestFilter::default(), &|_| true).path_timings();
     let [(_, cached)] = &timings[..] else { panic!("one group") };
     assert_eq!(cached.median_head, Some(Duration::from_millis(1)));
+}
+
+#[test]
+fn timings_name_the_period_that_they_cover() {
+    let check = |count: usize, expected_seconds: std::ops::RangeInclusive<u64>| {
+        let mut request = record("a", "/", 200);
+        request.wall_started_at -= Duration::from_secs(100);
+        let mut snapshot = logged(&[(request, count)]);
+        snapshot.started_at -= Duration::from_hours(1);
+        let search = Search::new(&snapshot, &RequestFilter::default(), &|_| true);
+        let seconds = search.timed_duration().as_secs();
+        assert!(expected_seconds.contains(&seconds), "{count} requests: {seconds} s");
+    };
+    check(10, 300..=300);
+    check(6000, 99..=200);
+}
+
+#[test]
+fn exact_path_matches_no_longer_one() {
+    let snapshot = logged(&[(record("a", "/", 200), 1), (record("a", "/item/7", 200), 2)]);
+    let count = |path: &str| {
+        let filter =
+            RequestFilter { exact_path: Some(path.to_owned()), ..RequestFilter::default() };
+        Search::new(&snapshot, &filter, &|_| true).requests().len()
+    };
+    assert_eq!(["/", "/item", "/item/7", "/item/{id}"].map(count), [1, 0, 2, 2]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::hash::Hash;
+use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use foldhash::HashMap;
@@ -43,6 +44,26 @@ impl<'a> Search<'a> {
         self.timings(head, |request| request.route().server.as_deref())
     }
 
+    /// Returns how far back the timings reach. That is less than the filter's period if older
+    /// requests are no longer in memory, or too many.
+    pub fn timed_duration(&self) -> Duration {
+        let Range { start, end } = self.timed_period;
+        let (count, oldest) = self
+            .timed_matches()
+            .fold((0_usize, end), |(count, _), request| (count + 1, request.entry.ended_at()));
+        let has_uncounted = self.matches.get(count).is_some_and(|(ended, _)| *ended >= start);
+        let tiers = self.timed_matches().map(|it| &self.snapshot.rings[it.tier.index()]);
+        let evicted = tiers.filter_map(|ring| ring.last_evicted_ended_at).max();
+        let limits = [Some(self.snapshot.started_at), has_uncounted.then_some(oldest)];
+        let limits = limits.into_iter().chain([evicted.map(|time| time.min(oldest))]).flatten();
+        end.duration_since(limits.fold(start, SystemTime::max)).unwrap_or_default()
+    }
+
+    fn timed_matches(&self) -> impl Iterator<Item = &LoggedRequest<'a>> {
+        self.matches_in_common_window()
+            .take_while(|it| it.entry.ended_at() >= self.timed_period.start)
+    }
+
     fn timings<K: Hash + Eq>(
         &self,
         head: fn(&Entry) -> Option<Duration>,
@@ -50,7 +71,7 @@ impl<'a> Search<'a> {
     ) -> Vec<(K, Timing)> {
         let mut groups = HashMap::<K, (Timing, Vec<(SystemTime, Duration)>)>::default();
         // A WebSocket that stays open is not slow.
-        for request in self.matches_in_common_window().filter(|it| it.entry.status != 101) {
+        for request in self.timed_matches().filter(|it| it.entry.status != 101) {
             let Some(key) = key(request) else { continue };
             let (timing, heads) = groups.entry(key).or_default();
             heads.extend(head(request.entry).map(|head| (request.entry.ended_at(), head)));
@@ -71,7 +92,7 @@ impl<'a> Search<'a> {
 fn recent_median_and_longest(
     mut heads: Vec<(SystemTime, Duration)>,
 ) -> Option<(Duration, Duration)> {
-    let recent_from = heads.iter().map(|(ended, _)| *ended).max()?.checked_sub(RECENT);
+    let recent_from = heads.iter().map(|(ended, _)| *ended).max()?.checked_sub(TIMING_PERIOD);
     heads.retain(|(ended, _)| Some(*ended) >= recent_from);
     heads.sort_unstable_by_key(|(_, head)| *head);
     Some((heads.get(heads.len().saturating_sub(1) / 2)?.1, heads.last()?.1))
@@ -107,7 +128,8 @@ pub(crate) fn group_ids(path: &str) -> String {
 /// Stands for the IDs in a group of paths, and in a search for that group.
 pub(crate) const ID: &str = "{id}";
 const HASH_LENGTH_MIN: usize = 7;
-const RECENT: Duration = Duration::from_mins(5);
+/// The period of timings, unless a search has its own.
+pub const TIMING_PERIOD: Duration = Duration::from_mins(5);
 
 #[cfg(test)]
 mod tests {

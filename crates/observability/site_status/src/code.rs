@@ -103,6 +103,7 @@ codes! {
         AuthUnavailable = "auth-unavailable",
         AuthUnchecked = "auth-unchecked",
         ClusterAccessLost = "cluster-access-lost",
+        ClusterDrained = "cluster-drained",
         ClusterStale = "cluster-stale",
         MachineDrained = "machine-drained",
         NodeUnchecked = "node-unchecked",

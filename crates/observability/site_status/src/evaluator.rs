@@ -1,5 +1,6 @@
 //! Weighs site checks, traffic, health checks and certificates into the status of routers and sites.
 
+mod busy_servers;
 mod request_path;
 
 use std::cell::RefCell;

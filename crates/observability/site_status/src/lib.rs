@@ -16,6 +16,7 @@
 //!   `health_evaluation.rs`; for single servers, `health_evaluation/servers.rs`
 //! - Crashed containers: `failed_instances.rs`; sites that are gone: `missed_routers.rs`, and
 //!   `unused_sites.rs` for those that no one misses
+//! - When a server or a machine counts as drained: `drain_progress.rs`
 //! - The last change to a site: `change_log.rs`
 //! - Seeded days of traffic and outages: `simulation/`
 
@@ -27,6 +28,7 @@ mod code;
 mod configuration;
 mod counters;
 mod dns;
+mod drain_progress;
 mod evaluator;
 mod failed_instances;
 mod health_evaluation;
@@ -59,10 +61,11 @@ pub use self::certificate::{CertificateStatus, issuer};
 pub use self::change_log::SiteChange;
 pub use self::code::{Aspect, Code};
 pub use self::counters::{Rates, Step};
+pub use self::drain_progress::DrainProgress;
 pub use self::evaluator::{StatusEvaluator, is_disabled_admin_router};
 pub use self::indexed_router::{IndexedRouter, router_hostnames};
 pub use self::monitor::SiteMonitor;
-pub use self::observations::{Observation, RemoteObservations};
+pub use self::observations::{Observation, RemoteObservations, outranks};
 pub use self::probes::{StatusProbes, TooManyChecks};
 pub use self::service_tree::reachable_balancers;
 pub use self::site_health::{SiteHealth, SiteHealthMap};

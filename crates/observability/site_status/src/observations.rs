@@ -60,10 +60,7 @@ impl RemoteObservations {
     ) -> Arc<Verdict> {
         match self.by_name.get(name).and_then(|it| aspect(it).as_ref()) {
             Some(other) if self.excludes_local || outranks(other, &local) => Arc::clone(other),
-            None if self.excludes_local => {
-                let cause = "The node has reported no status.";
-                Arc::new(Verdict::new(State::Unchecked, Code::NodeUnchecked, cause))
-            }
+            None if self.excludes_local => Arc::new(Verdict::unreported()),
             _ => local,
         }
     }
@@ -79,9 +76,18 @@ impl RemoteObservations {
     }
 }
 
+impl Verdict {
+    /// The verdict of a selected node that has sent none.
+    pub fn unreported() -> Self {
+        Self::new(State::Unchecked, Code::NodeUnchecked, "The node has reported no status.")
+    }
+}
+
+/// Returns `true` if one node's verdict replaces another's in the view of a cluster.
+///
 /// A problem on any node counts. Otherwise one node's proof is enough, because a node without
 /// traffic has none.
-fn outranks(one: &Verdict, other: &Verdict) -> bool {
+pub fn outranks(one: &Verdict, other: &Verdict) -> bool {
     let rank = |it: &Verdict| (it.state != State::Unchecked, it.state);
     rank(one) > rank(other)
 }

@@ -24,9 +24,12 @@ export async function attend(place, query, signal) {
   const { http, isEmpty, providerStates = [] } = overview;
   const silent = providerStates.filter((one) => one.status !== "delivering");
   const editor = isEmpty && (await get(["version"], {}, signal)).editor;
+  const hasRows = silent.length || errors.total || alerts.total || warnings.total;
+  // Empty lists prove nothing about a node that has not replied.
+  const overall = hasRows || isEmpty ? null : await get(["status"], {}, signal);
   // A new time alone must not replace text that the user is selecting.
   const stable = alerts.items.map((one) => ({ ...one, time: one.time?.slice(0, 16) }));
-  renew(place, [overview, errors, warnings, stable, alerts.total, unchecked.total], () => {
+  renew(place, [overview, errors, warnings, stable, alerts.total, unchecked.total, overall], () => {
     const rest = query.has("alerts")
       ? page(["sites"], { sortBy: "status" })
       : page([], { alerts: "all", node: selectedNode() });
@@ -41,7 +44,7 @@ export async function attend(place, query, signal) {
     ].flat();
     const found = rows.length ? h("ul", { class: "attention-list" }, rows) : null;
     if (isEmpty) return [found, begin(providerStates, errors.total, editor)];
-    return found ?? calm(http, unchecked.total);
+    return found ?? (overall.state === "ok" ? calm(http, unchecked.total) : uncertain(overall));
   });
 }
 
@@ -147,6 +150,15 @@ function begin(providers, errors, hasEditor) {
       FIRST_SITE,
     ),
   );
+}
+
+/** The state is not `ok`, although no list has a cause. */
+function uncertain({ missingNodes }) {
+  const names = missingNodes.map(({ node }) => node).join(", ");
+  const text = names
+    ? [`Status unknown: no data from ${names}. `, h("a", { href: page(["nodes"]) }, "View nodes")]
+    : ["A ", h("a", { href: page(["sites"], { sortBy: "status" }) }, "site"), " or node has a problem."];
+  return h("ul", { class: "attention-list" }, row("warning", ...text));
 }
 
 function calm({ routers, services, middlewares }, unchecked) {

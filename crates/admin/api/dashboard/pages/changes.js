@@ -14,7 +14,7 @@ export function show({ main, query, signal }) {
   put(
     main,
     heading("Events", {
-      note: "Alerts, configuration reloads, server health changes, and new or resolved findings.",
+      note: "Alerts, configuration reloads, changes of servers and nodes, and new or resolved findings.",
     }),
     place,
   );
@@ -66,6 +66,15 @@ const TELLERS = {
   alert: ({ status, severity, title, text }) => [
     status === "firing" ? mark(severity ?? "error", "Alert", true) : mark("good", "Resolved", true),
     h("details", {}, h("summary", {}, title), h("p", {}, prose(text))),
+  ],
+  recovery: ({ status, title }) =>
+    status === "began"
+      ? [mark("good", "Recovering", true), `${title}. The alert ends if that lasts.`]
+      : [mark("error", "Alert", true), `The recovery did not last: ${title}`],
+  node: ({ node, status, isFullyDrained }) => [
+    mark(isFullyDrained ? "warning" : (NODE_TONES[status] ?? "idle"), "Node", true),
+    `Node ${node} is ${status === "draining" ? "shutting down" : status}`,
+    isFullyDrained ? ". No node is ready." : null,
   ],
   health: ({ protocol, service, server, status, before }) => [
     serverMark({ status }, true),
@@ -119,6 +128,7 @@ const TELLERS = {
   },
 };
 
+const NODE_TONES = { ready: "good", down: "error" };
 const STATES = { UP: "up", DOWN: "down", DRAIN: "draining", MAINT: "in maintenance" };
 
 /** Converts an event's `kind`, such as `router` or `TCP router`. */

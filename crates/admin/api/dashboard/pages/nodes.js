@@ -11,7 +11,7 @@ import { heading, mark, nothing, page, prose, section } from "../parts.js";
 /**
  * @typedef {{
  *   name: string, status: string, role: string, address: string, version: string,
- *   isLocal?: boolean, missing?: string, revision?: string, revisionStatus?: string,
+ *   isLocal?: boolean, isLastReady?: boolean, missing?: string, revision?: string, revisionStatus?: string,
  *   rejections?: string[], differingFiles?: string[], heldBack?: string[],
  *   configurationAge?: number,
  *   configurationDrift?: { from: string, count: number, objects: string[] },
@@ -75,7 +75,7 @@ function row() {
   const update = (node) =>
     COLUMNS.forEach(({ cell }, index) => {
       const content = h("div", {}, cell(node));
-      renew(cells[index], content.textContent, () => [...content.childNodes]);
+      renew(cells[index], [content.textContent, node.isLastReady], () => [...content.childNodes]);
     });
   return { node: h("tr", {}, cells), update };
 }
@@ -90,9 +90,13 @@ function nameCell({ name, role, address, version, isLocal }) {
 }
 
 /** @param {ClusterNode} node */
-function statusCell({ status, missing }) {
+function statusCell({ status, missing, isLastReady }) {
   const [tone, label] = STATUS[status] ?? ["idle", status];
-  return [mark(tone, label), below(missing && `No data: ${MISSING_REASONS[missing]}`)];
+  return [
+    mark(tone, label),
+    below(isLastReady && "The last ready node"),
+    below(missing && `No data: ${MISSING_REASONS[missing]}`),
+  ];
 }
 
 /** @param {ClusterNode} node */

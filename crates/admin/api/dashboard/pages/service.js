@@ -60,6 +60,9 @@ export function show({ main, segments: [protocol, , id], signal }) {
     const plain = await get([protocol, "services", name], {}, signal);
     return (await withHealth(protocol, "services", [plain], signal))[0];
   };
+  /** Each server has its service's queue, over all nodes. */
+  const showQueue = ([server]) =>
+    write(queue, server && "queueLength" in server ? `${count(server.queueLength)} queued` : "");
   let service = null;
   keep(signal, 5, "any", async () => {
     try {
@@ -73,7 +76,6 @@ export function show({ main, segments: [protocol, , id], signal }) {
     }
     facts.hidden = false;
     put(marks, objectMark(service));
-    write(queue, "queueLength" in service ? `${count(service.queueLength)} queued` : "");
     renew(banner, { ...service.health, time: null }, () => statusBanner(service));
     await objects.showFindings(found, protocol, "service", service, signal);
     renew(users, service.usedBy ?? [], () => objects.users(service, protocol));
@@ -104,6 +106,7 @@ export function show({ main, segments: [protocol, , id], signal }) {
   if (!isHttp) {
     keep(signal, 2, "health", async () => {
       const all = await get([protocol, "services", id, "servers"], {}, signal);
+      showQueue(all);
       renew(passed, all, () => connections(all, protocol, id));
     });
     return;
@@ -135,6 +138,7 @@ export function show({ main, segments: [protocol, , id], signal }) {
         nothing("This service is disabled. Its servers receive no requests."),
       );
     const known = await get(["http", "services", id, "servers"], {}, signal);
+    showQueue(known);
     const figures = new Map((busy.servers ?? []).map((server) => [server.url, server]));
     servers.fill(
       known.map((server) => ({
@@ -203,7 +207,7 @@ function connections(servers, protocol, service) {
       serverActions(service, server),
     ),
     h("td", { class: "number wide" }, String(server.weight)),
-    h("td", { class: "number wide" }, count(server.open)),
+    h("td", { class: "number wide" }, count(server.active)),
     h("td", { class: "number" }, count(server.connections)),
     h("td", { class: `number wide ${server.failures ? "bad" : ""}` }, count(server.failures)),
     h("td", { class: "number wide" }, bytes(server.bytesToServer)),
@@ -283,8 +287,8 @@ function serverTable(service) {
             serverActions(service, server),
           );
           const role = serverRole(server);
-          const { unreachable, ejected } = server;
-          renew(status, [now, latest, trouble, health.state, role, unreachable, ejected], () => [
+          const shown = [serverMark(server).textContent, h("p", {}, trouble).textContent];
+          renew(status, [now, latest, role, shown], () => [
             serverMark(server),
             h("div", { class: "below why" }, role),
             latest && !outage

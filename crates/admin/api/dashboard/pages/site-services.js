@@ -4,6 +4,7 @@
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { qualify } from "../format.js";
+import { link } from "../parts.js";
 import { childrenOf, quiet } from "./router.js";
 
 /**
@@ -34,6 +35,19 @@ export async function loadServices(hostname, signal) {
     for (const [child] of childrenOf(service)) names.add(qualify(child, name));
   }
   return { definitions: site?.definitions ?? [], services };
+}
+
+/** @typedef {{ name: string, rule: string, service: string, targets: string[] }} FailingRoute */
+
+/**
+ * Names the upstream that has a site's problem, if that is not its main one.
+ * @param {FailingRoute} [route]
+ */
+export function failingRouteNote(route) {
+  if (!route) return null;
+  const target = route.targets[0]?.replace(/^http:\/\//, "") ?? route.service;
+  const place = h("div", {}, h("code", {}, target), " of ", link("routers", route.name));
+  return h("div", { title: route.rule }, "The problem is at", place);
 }
 
 /**

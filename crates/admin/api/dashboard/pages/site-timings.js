@@ -3,7 +3,7 @@
 
 import { get, keep, selectedNode } from "../api.js";
 import { h, renew } from "../dom.js";
-import { count, share } from "../format.js";
+import { count, duration, share } from "../format.js";
 import { link, page, section, serverMark } from "../parts.js";
 import { durationText, serverName } from "./requests/table.js";
 import { quiet } from "./router.js";
@@ -16,7 +16,7 @@ import { figuresTable, loadServices } from "./site-services.js";
 
 const SERVERS_MAX = 20;
 const TITLES = ["Requests", "Median", "Slowest"];
-const NOTE = { note: "Time to the first byte in the last five minutes, by its median" };
+const PERIOD_SECONDS = 300;
 
 /**
  * @param {string} site
@@ -30,18 +30,30 @@ export function siteTimings(site, signal) {
     const found = await quiet(get(["requests"], { site, limit: 0 }, signal));
     const [byServer, byPath] = [found?.slowestServers ?? [], found?.slowestPaths ?? []];
     const states = servers.map((one) => [one.url, one.service, serverMark(one).textContent]);
-    renew(node, [states, byServer, byPath], () => {
+    const note = found ? periodNote(found.timedSeconds) : "Requests are not recorded";
+    renew(node, [states, byServer, byPath, note], () => {
       const paths = byPath.map(({ path, ...timing }) =>
-        row(h("a", { class: "path-name", href: slowest({ site, path }) }, path), timing),
+        row(h("a", { class: "path-name", href: slowest({ site, exactPath: path }) }, path), timing),
       );
       return [
-        servers.length > 0 && section("Servers", NOTE, serverTable(site, servers, byServer)),
+        servers.length > 0 && section("Servers", { note }, serverTable(site, servers, byServer)),
         paths.length > 0 &&
-          section("Slowest paths", NOTE, figuresTable(["Path", ...TITLES], paths)),
+          section("Slowest paths", { note }, figuresTable(["Path", ...TITLES], paths)),
       ];
     });
   });
   return node;
+}
+
+/**
+ * Names the period that the figures cover. It is shorter after a start, and on a busy site.
+ * @param {?number} seconds
+ */
+function periodNote(seconds) {
+  let period = "among the latest requests";
+  if (seconds !== null && seconds >= PERIOD_SECONDS) period = "in the last five minutes";
+  else if (seconds !== null) period = `in the last ${duration(Math.max(1, seconds) * 1000)}`;
+  return `Time to the first byte ${period}, by its median`;
 }
 
 /**

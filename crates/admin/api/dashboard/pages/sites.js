@@ -10,6 +10,7 @@ import { heading, link, mark, page, section, STATES } from "../parts.js";
 import { isProblem, statusMark, statusSummary } from "../status.js";
 import { siteChecks } from "./site-checks.js";
 import { drainText, monitoringRows, mutedText, siteOutages } from "./site-monitoring.js";
+import { failingRouteNote } from "./site-services.js";
 import { siteStaging } from "./site-staging.js";
 import { siteTraffic, withTotals } from "./site-traffic.js";
 
@@ -51,7 +52,8 @@ import { siteTraffic, withTotals } from "./site-traffic.js";
  * @property {import("./site-monitoring.js").SiteChange} [lastChange]
  * @property {SiteRouter[]} routers
  * @property {SiteDefinition[]} [definitions] Missing on nodes of earlier builds.
- * @property {{ kind: string, service: string, targets: string[], targetCount: number, status: Verdict }} upstream
+ * @property {{ kind: string, service: string, targets: string[], targetCount: number, status: Verdict,
+ *   failingRoute?: import("./site-services.js").FailingRoute }} upstream
  * @property {{ resolver?: string, notAfter?: string, status: Verdict } | null} certificate
  * @property {{ restrictedBy: string[], isPartial: boolean, router?: string }} access
  * @property {{ name: string, type: string }[]} middlewares
@@ -253,7 +255,7 @@ function featureTags({ middlewares }) {
 }
 
 /** @param {Site} site */
-const upstreamCell = ({ upstream: { kind, service, targets, targetCount } }) => [
+const upstreamCell = ({ upstream: { kind, service, targets, targetCount, failingRoute } }) => [
   h(
     "code",
     {},
@@ -261,6 +263,7 @@ const upstreamCell = ({ upstream: { kind, service, targets, targetCount } }) => 
       (service || "None"),
   ),
   below(UPSTREAMS[kind] ?? (targetCount > 1 && `and ${count(targetCount - 1)} more`)),
+  below(failingRouteNote(failingRoute)),
 ];
 
 /** @param {Site} site */

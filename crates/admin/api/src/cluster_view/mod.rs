@@ -23,6 +23,8 @@ pub trait ClusterNodes: Send + Sync {
     /// Empty on a data node, which has no access to the data of others.
     fn other_names(&self) -> Vec<String>;
 
+    fn condition(&self) -> ClusterCondition;
+
     /// Passes a query to the [`NodeReporter`](crate::NodeReporter) of one or all other nodes.
     /// Returns their replies by name.
     fn query(
@@ -31,6 +33,15 @@ pub trait ClusterNodes: Send + Sync {
         node: Option<String>,
         reply_bytes_max: usize,
     ) -> BoxFuture<'_, BTreeMap<String, Result<String, MissingReason>>>;
+}
+
+/// What the membership says about the nodes.
+#[derive(Default)]
+pub struct ClusterCondition {
+    /// The nodes that are down after they announced their shutdown.
+    pub stopped_nodes: Vec<String>,
+    /// Whether drains have left no node ready.
+    pub is_fully_drained: bool,
 }
 
 /// Why a response lacks a node's data.

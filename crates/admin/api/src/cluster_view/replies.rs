@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use waf_findings::unix_millis;
 
-use super::{MissingReason, Report};
+use super::{ClusterCondition, MissingReason, Report};
 
 /// The default is a read of this node alone, outside a cluster.
 #[derive(Default)]
@@ -18,15 +18,16 @@ pub(crate) struct NodeReplies {
     pub(crate) local_name: Option<String>,
     /// Set if the read selects another node.
     pub(crate) excludes_local: bool,
+    pub(crate) condition: ClusterCondition,
     texts: Vec<(String, String)>,
     missing: RefCell<BTreeMap<String, MissingReason>>,
     /// Unix time in milliseconds.
     received_at: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(crate) struct MissingNode {
-    node: String,
+    pub(crate) node: String,
     reason: MissingReason,
 }
 
@@ -101,6 +102,16 @@ impl NodeReplies {
 
     pub(crate) fn missing_reason(&self, node: &str) -> Option<MissingReason> {
         self.missing.borrow().get(node).copied()
+    }
+
+    /// Returns the missing nodes that may be serving clients.
+    pub(crate) fn silent_nodes(&self) -> Vec<String> {
+        let missing = self.missing.borrow();
+        missing.keys().filter(|it| !self.condition.stopped_nodes.contains(it)).cloned().collect()
+    }
+
+    pub(crate) fn with_condition(self, condition: ClusterCondition) -> Self {
+        Self { condition, ..self }
     }
 
     pub(crate) fn missing_nodes(&self) -> Vec<MissingNode> {

@@ -2,11 +2,13 @@
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use telemetry::saturation::InFlightRequest;
 
 use super::reader::Reader;
+use super::view::redacted_server_url;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct InFlightView {
@@ -21,12 +23,14 @@ pub(super) struct InFlightView {
     path: Option<String>,
     router: String,
     service: String,
+    /// `null` until a server is picked.
+    server: Option<String>,
     /// `null` until the response starts.
     status: Option<u16>,
 }
 
 impl InFlightView {
-    pub(super) fn new(request: InFlightRequest) -> Self {
+    pub(super) fn new((request, server): (InFlightRequest, Option<Arc<str>>)) -> Self {
         Self {
             node: None,
             age: request.age.as_millis() as u64,
@@ -36,6 +40,7 @@ impl InFlightView {
             path: Some(request.path),
             router: request.router.to_string(),
             service: request.service.to_string(),
+            server: server.as_deref().map(redacted_server_url),
             status: request.status,
         }
     }

@@ -54,6 +54,9 @@ pub(super) fn merge(
             replies.mark_complete(node);
         }
     }
+    let is_truncated =
+        |node: &String| replies.missing_reason(node) == Some(MissingReason::Truncated);
+    summary.is_in_flight_known &= replies.silent_nodes().iter().all(is_truncated);
     summary.rank_timings();
     summary.top_errors.rank();
     summary.top_paths.iter_mut().for_each(TopListView::rank);
@@ -72,6 +75,8 @@ impl SearchSummary {
         self.started = std::mem::take(&mut self.started).min(other.started);
         self.dropped = self.dropped.saturating_add(other.dropped);
         self.matched = self.matched.saturating_add(other.matched);
+        self.timed_seconds = self.timed_seconds.min(other.timed_seconds);
+        self.is_in_flight_known &= other.is_in_flight_known;
         self.in_flight.extend(other.in_flight);
         in_flight::keep_oldest(&mut self.in_flight);
         self.slowest_servers.extend(other.slowest_servers.into_iter().take(SERVERS_MAX));

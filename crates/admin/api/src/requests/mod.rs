@@ -7,15 +7,19 @@ mod reader;
 mod timings;
 mod view;
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use api_http::response::ApiResponse;
 use http::StatusCode;
 use http::header::CACHE_CONTROL;
 use request_log::{RequestLog, Search};
+use routing::compile::RuntimeStatus;
 
 use self::in_flight::InFlightView;
+pub(crate) use self::query::parse_hostname;
 use self::query::{RequestOrder, RequestQuery};
 pub(crate) use self::reader::Reader;
 use self::view::{RequestView, SearchSummary, SearchView};
@@ -24,6 +28,8 @@ use crate::cluster_view::{NodeReplies, Report};
 /// A search that its reader may run.
 pub(crate) struct RequestSearch {
     log: Arc<RequestLog>,
+    /// Names the servers of requests in flight.
+    runtime: Arc<RuntimeStatus>,
     query: RequestQuery,
     reader: Reader,
 }
@@ -31,6 +37,7 @@ pub(crate) struct RequestSearch {
 impl RequestSearch {
     pub(crate) fn new(
         log: Option<Arc<RequestLog>>,
+        runtime: &Arc<RuntimeStatus>,
         query: &str,
         reader: &Reader,
     ) -> Result<Self, ApiResponse> {
@@ -43,7 +50,7 @@ impl RequestSearch {
         reader
             .authorize_filter(&query.filter)
             .map_err(|message| ApiResponse::error(StatusCode::FORBIDDEN, message))?;
-        Ok(Self { log, query, reader: reader.clone() })
+        Ok(Self { log, runtime: Arc::clone(runtime), query, reader: reader.clone() })
     }
 
     pub(crate) fn respond(&self, replies: &NodeReplies) -> ApiResponse {
@@ -54,7 +61,7 @@ impl RequestSearch {
     }
 
     fn run(&self) -> (SearchSummary, Vec<RequestView>) {
-        let Self { log, query, reader } = self;
+        let Self { log, runtime, query, reader } = self;
         let (snapshot, sees_clients_of) =
             (log.snapshot(), |host: &str| reader.can_view_client_ips_for(host));
         let search = Search::new(&snapshot, &query.filter, &sees_clients_of);
@@ -71,8 +78,14 @@ impl RequestSearch {
         let requests = requests.map(|it| RequestView::new(it, &search, reader)).collect();
         let mut summary = SearchSummary::new(&snapshot, &search, reader);
         summary.rank_timings();
-        let unfinished = log.search_in_flight(&query.filter, &sees_clients_of);
-        summary.in_flight.extend(unfinished.into_iter().map(InFlightView::new));
+        let urls = LazyCell::new(|| {
+            let servers = runtime.services.values().flat_map(|info| info.servers());
+            HashMap::<_, _>::from_iter(servers.map(|server| (server.endpoint.id, &server.url)))
+        });
+        let server_url = |id: u64| urls.get(&id).copied().cloned();
+        let unfinished = log.search_in_flight(&query.filter, &sees_clients_of, &server_url);
+        summary.is_in_flight_known = unfinished.is_conclusive;
+        summary.in_flight.extend(unfinished.requests.into_iter().map(InFlightView::new));
         in_flight::prepare(&mut summary.in_flight, None, reader);
         (summary, requests)
     }
@@ -81,6 +94,7 @@ impl RequestSearch {
 /// Searches for a reader of another node's API. The head is `null` if recording is off.
 pub(crate) fn report(
     log: Option<Arc<RequestLog>>,
+    runtime: &Arc<RuntimeStatus>,
     query: &str,
     reader: &Reader,
     bytes_max: usize,
@@ -88,6 +102,6 @@ pub(crate) fn report(
     if log.is_none() {
         return Report::encode((), None::<()>, bytes_max);
     }
-    let (summary, requests) = RequestSearch::new(log, query, reader).ok()?.run();
+    let (summary, requests) = RequestSearch::new(log, runtime, query, reader).ok()?.run();
     Report::encode(summary, requests, bytes_max)
 }

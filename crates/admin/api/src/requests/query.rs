@@ -51,6 +51,7 @@ impl RequestQuery {
             }
             "id" => filter.request_id = text,
             "path" => filter.path = text,
+            "exactPath" => filter.exact_path = text,
             "entryPoint" => filter.entry_point = text,
             "router" => filter.router = text,
             "service" => filter.service = text,
@@ -88,7 +89,7 @@ impl RequestQuery {
 }
 
 /// Also accepts a pasted URL.
-fn parse_hostname(site: &str) -> String {
+pub(crate) fn parse_hostname(site: &str) -> String {
     let host = UrlParts::split(site)
         .host_port()
         .parse()

@@ -34,6 +34,11 @@ impl Reader {
         }
     }
 
+    /// The user of the command socket, who can read all of Ferrovia's files.
+    pub(crate) fn local_operator() -> Self {
+        Self { can_view_paths: true, editor: Some(Principal::for_api_token()) }
+    }
+
     pub(super) fn can_view_client_ips(&self) -> bool {
         self.editor.is_some()
     }
@@ -47,7 +52,7 @@ impl Reader {
         if filter.client_ip_range.is_some() && !self.can_view_client_ips() {
             return Err("a search by client requires the editor role or the API token");
         }
-        if filter.path.is_some() && !self.can_view_paths {
+        if filter.has_path() && !self.can_view_paths {
             return Err("a search by path requires authentication or api.requests.anonymousPaths");
         }
         Ok(())

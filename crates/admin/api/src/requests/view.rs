@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use request_log::{LogSnapshot, LoggedRequest, Note, Search, TopList};
+use request_log::{LogSnapshot, LoggedRequest, Note, Search, TIMING_PERIOD, TopList};
 use serde::{Deserialize, Serialize};
 use telemetry::{ReasonCode, redact_url};
 
@@ -42,6 +42,11 @@ pub(super) struct SearchSummary {
     pub(super) slowest_paths: Option<Vec<TimingView<PathKey>>>,
     #[serde(default)]
     pub(super) slowest_servers: Vec<TimingView<ServerKey>>,
+    /// How many seconds back the two lists above reach. `null` if a node does not say.
+    pub(super) timed_seconds: Option<u64>,
+    /// Whether an empty `inFlight` proves that no matching request is older than a second.
+    #[serde(default)]
+    pub(super) is_in_flight_known: bool,
     /// The ten oldest requests that wait for a response, then the ten oldest that stream one.
     #[serde(default)]
     pub(super) in_flight: Vec<InFlightView>,
@@ -175,6 +180,8 @@ impl SearchSummary {
             slowest_servers: servers.collect(),
             started: format_time(snapshot.started_at),
             dropped: snapshot.dropped_count,
+            timed_seconds: Some(search.timed_duration().as_secs()),
+            is_in_flight_known: false,
             in_flight: Vec::new(),
             matched: search.requests().len(),
             top_paths: reader.can_view_paths.then(paths),
@@ -191,6 +198,8 @@ impl SearchSummary {
         Self {
             started: format_time(SystemTime::now()),
             dropped: 0,
+            timed_seconds: Some(TIMING_PERIOD.as_secs()),
+            is_in_flight_known: true,
             in_flight: Vec::new(),
             matched: 0,
             top_paths: reader.can_view_paths.then(TopListView::empty),

@@ -38,8 +38,9 @@ pub(super) fn covers_cluster(route: &ApiRoute<'_>, query: Option<&str>) -> bool 
         | ApiRoute::Traffic
         | ApiRoute::TrafficHistory
         | ApiRoute::TrafficRates(_)
+        | ApiRoute::OverallStatus
         | ApiRoute::TrafficOf(..) => true,
-        _ => false,
+        _ => route.lists_servers(),
     }
 }
 
@@ -64,11 +65,14 @@ impl ApiService {
         let api = configuration.api.as_ref();
         let (node, query) = split_node_parameter(request.query().unwrap_or_default())
             .map_err(|message| ApiResponse::error(StatusCode::BAD_REQUEST, &message))?;
+        if *route == ApiRoute::OverallStatus {
+            return self.read_overall_status(node).await;
+        }
         let (mut reader, mut search) = (Reader::default(), None);
         if *route == ApiRoute::Requests {
             reader = Reader::new(self.authenticate(exchange).await.ok(), request, api);
-            search =
-                Some(requests::RequestSearch::new(self.request_log.upgrade(), &query, &reader)?);
+            let (log, state) = (self.request_log.upgrade(), pages.state());
+            search = Some(requests::RequestSearch::new(log, &state.runtime, &query, &reader)?);
         }
         let base_path = api.map_or("", |api| api.base_path.trim_end_matches('/'));
         let relative = path.strip_prefix(base_path).unwrap_or(&path).to_owned();
@@ -108,17 +112,21 @@ impl ApiService {
                 return Err(ApiResponse::error(StatusCode::BAD_REQUEST, &message));
             }
         };
+        let condition = nodes.condition();
         if others.is_empty() {
             return Ok(Default::default());
         } else if count == 0 {
-            return Ok((NodeReplies::new(local_name, false, BTreeMap::new()), None));
+            let replies = NodeReplies::new(local_name, false, BTreeMap::new());
+            return Ok((replies.with_condition(condition), None));
         } else if read.path.len() + read.query.len() > TARGET_BYTES_MAX {
             let message = "the URL is too long to query other nodes: add node=_local";
             return Err(ApiResponse::error(StatusCode::URI_TOO_LONG, message));
         }
         let pages = Arc::clone(&self.state_handlers);
         let encode = move || {
-            if let Some(ApiRoute::Status(route)) = ApiRoute::from_path(&read.path) {
+            if let Some(ApiRoute::Status(route)) = ApiRoute::from_path(&read.path)
+                && read.names.is_none()
+            {
                 let names = pages.names_on_page(&route, &ListQuery::new(Some(&read.query)));
                 read.names = names.filter(|it| it.len() <= NAMES_MAX);
             }
@@ -133,9 +141,20 @@ impl ApiService {
         let task = self.runtime.spawn(async move {
             let excludes_local = node.is_some();
             let replies = nodes.query(query, node, bytes_max).await;
-            (NodeReplies::new(local_name, excludes_local, replies), permit)
+            (
+                NodeReplies::new(local_name, excludes_local, replies).with_condition(condition),
+                permit,
+            )
         });
         task.await.map_err(|_| unavailable())
+    }
+
+    /// Returns the name that `node` selects, with [`LOCAL_NODE`] resolved.
+    pub(super) fn node_name(&self, node: &str) -> String {
+        match &self.cluster {
+            Some(cluster) if node == LOCAL_NODE => cluster.nodes.local_name(),
+            _ => node.to_owned(),
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::server_reads;
 use crate::cluster_view::Report;
 use crate::list_query::ListQuery;
 use crate::requests::{self, Reader};
@@ -30,7 +31,7 @@ pub(super) struct ForwardedRead {
     pub(super) path: String,
     pub(super) query: String,
     pub(super) reader: Reader,
-    /// The sites or objects whose status is needed. Default: all.
+    /// The sites or objects whose status or servers are needed. Default: all.
     pub(super) names: Option<Vec<String>>,
 }
 
@@ -80,7 +81,13 @@ impl NodeReporter {
         let route = ApiRoute::from_path(&read.path)?;
         match &route {
             ApiRoute::Requests => {
-                requests::report(self.request_log.upgrade(), &read.query, &read.reader, bytes_max)
+                let log = self.request_log.upgrade();
+                requests::report(log, &state.runtime, &read.query, &read.reader, bytes_max)
+            }
+            _ if route.lists_servers() => {
+                self.probes.spawn_recheck(&state.runtime, &Handle::current());
+                let services = read.names.as_deref();
+                server_reads::report(&route, &state.runtime, &query, services, bytes_max)
             }
             ApiRoute::Diagnostics => diagnostics::report(&findings(), &query, bytes_max),
             ApiRoute::Nodes => {

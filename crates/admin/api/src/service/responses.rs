@@ -2,12 +2,9 @@
 
 use api_http::response::ApiResponse;
 use http::StatusCode;
-use routing::compile::RuntimeStatus;
 use serde::Serialize;
 
 use crate::list_query::ListPage;
-use crate::routes::ConfigSection;
-use crate::views::layer4;
 
 /// Responds with one page of a list. Views are built only for that page.
 pub(super) fn page_response<T, V: Serialize>(
@@ -34,20 +31,6 @@ pub(super) fn object_response<'a, T, V: Serialize>(
         Some((name, entry)) => ApiResponse::json(&view(name, entry)),
         None => not_found_response(kind, name),
     }
-}
-
-/// Responds with the servers of a TCP or UDP service, or 404.
-pub(super) fn layer4_servers_response(
-    runtime: &RuntimeStatus,
-    section: ConfigSection,
-    name: &str,
-) -> ApiResponse {
-    let servers = match section {
-        ConfigSection::TcpServices => runtime.tcp_services.get(name).map(layer4::servers),
-        _ => runtime.udp_services.get(name).map(layer4::servers),
-    };
-    servers
-        .map_or_else(|| not_found_response("service", name), |servers| ApiResponse::json(&servers))
 }
 
 pub(super) fn not_found_response(kind: &str, name: &str) -> ApiResponse {

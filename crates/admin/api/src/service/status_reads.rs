@@ -103,7 +103,7 @@ impl StateHandlers {
         query
     }
 
-    fn with_evaluator<T>(
+    pub(super) fn with_evaluator<T>(
         &self,
         remote: Arc<RemoteObservations>,
         read: impl FnOnce(&StatusEvaluator<'_>) -> T,

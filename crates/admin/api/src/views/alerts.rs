@@ -43,7 +43,27 @@ pub(crate) fn list(
     } else {
         local_alerts(status, delivery_problems, query)
     };
-    query.paginate(in_display_order(merge(local, replies)))
+    let of_cluster = replies.condition.is_fully_drained.then(fully_drained_alert);
+    let of_cluster = of_cluster.filter(|AlertView { verdict, .. }| {
+        query.matches_status(verdict.state.as_str()) && query.matches_search(&[&verdict.cause])
+    });
+    let alerts = of_cluster.into_iter().chain(merge(local, replies));
+    query.paginate(in_display_order(alerts.collect()))
+}
+
+/// A warning, because a drained node still serves the requests that reach it.
+fn fully_drained_alert() -> AlertView {
+    let cause = "No node is ready: all that run are drained, so `/ping` fails on each.";
+    let verdict = Verdict::new(State::Warning, Code::ClusterDrained, cause)
+        .with_fix("Resume one under Nodes, or run `ferrovia cluster undrain`.");
+    AlertView {
+        verdict: Arc::new(verdict),
+        sites: Vec::new(),
+        site_count: 0,
+        routers: Vec::new(),
+        router_count: None,
+        nodes: None,
+    }
 }
 
 pub(crate) fn report(
@@ -54,25 +74,41 @@ pub(crate) fn report(
     Report::encode((), in_display_order(local_alerts(status, Vec::new(), query)), bytes_max)
 }
 
-/// Lists an alert that several nodes have once, with the sites of the first.
+/// Lists a problem that several nodes have once, with the sites of the first and the worst verdict.
+/// Each node words its own evidence, so the causes may differ.
 fn merge(mut alerts: Vec<AlertView>, replies: &NodeReplies) -> Vec<AlertView> {
     let key = |AlertView { verdict, sites, .. }: &AlertView| {
-        let Verdict { state, cause, fix, object, .. } = Verdict::clone(verdict);
-        // Without an object, only the sites tell alerts apart.
-        (state, cause, fix, object.ok_or_else(|| sites.clone()))
+        let is_upstream = verdict.code.aspect() == Aspect::Upstream;
+        let has_subject = verdict.object.is_some() || verdict.is_problem() && !sites.is_empty();
+        let code = (!is_upstream).then(|| verdict.code.clone());
+        let cause = (!has_subject).then(|| verdict.cause.clone());
+        (code, cause, verdict.object.clone().ok_or_else(|| sites.clone()))
     };
-    let mut positions: HashMap<_, _> = alerts.iter().map(key).zip(0..).collect();
+    let mut positions = HashMap::<_, Vec<usize>>::new();
+    for (position, alert) in alerts.iter().enumerate() {
+        positions.entry(key(alert)).or_default().push(position);
+    }
     let (local_count, mut nodes) = (alerts.len(), vec![Vec::new(); alerts.len()]);
     for (node, mut alert) in replies.items::<AlertView>() {
-        let position = *positions.entry(key(&alert)).or_insert(alerts.len());
-        if position == alerts.len() {
+        let similar = positions.entry(key(&alert)).or_default();
+        // Two alerts of one node are two problems.
+        let candidates = similar.iter().copied().filter(|it| nodes[*it].last() != Some(&node));
+        let known = candidates.min_by_key(|it| {
+            (alerts[*it].sites != alert.sites, alerts[*it].verdict.cause != alert.verdict.cause)
+        });
+        alert.verdict = Arc::new(Arc::unwrap_or_clone(alert.verdict).with_node(node));
+        if let Some(position) = known {
+            if alert.verdict.state > alerts[position].verdict.state {
+                alerts[position].verdict = alert.verdict;
+            }
+            nodes[position].push(node);
+        } else {
             alert.sites.truncate(SITES_MAX);
             alert.routers.truncate(SITES_MAX);
-            alert.verdict = Arc::new(Arc::unwrap_or_clone(alert.verdict).with_node(node));
+            similar.push(alerts.len());
             alerts.push(alert);
-            nodes.push(Vec::new());
+            nodes.push(vec![node]);
         }
-        nodes[position].push(node);
     }
     for (position, alert) in alerts.iter_mut().enumerate() {
         alert.nodes = replies.name_nodes(position < local_count, &nodes[position]);
@@ -149,17 +185,21 @@ enum Affected<'a> {
 fn collect_problems<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     let (mut all, runtime) = (Vec::new(), &status.state.runtime);
     let is_alert = |it: &Arc<Verdict>| it.is_problem() && it.code.aspect() != Aspect::Configuration;
+    let mut covered = Vec::new();
     for router in &status.index.routers {
         let none = router.hostnames.is_empty().then_some(&[][..]);
         for hostname in router.hostnames.chunks(1).chain(none) {
-            let found = status.router_verdicts(router, hostname).into_iter().filter(is_alert);
+            let mut found = status.router_verdicts(router, hostname);
+            found.retain(is_alert);
+            covered.extend(fold_failing_requests(&mut found));
             let affected =
                 hostname.first().map_or(Affected::Router(&router.name), |it| Affected::Site(it));
-            all.extend(found.map(|verdict| (verdict, Some(affected))));
+            all.extend(found.into_iter().map(|verdict| (verdict, Some(affected))));
         }
     }
     // Mirrors and error page services do not decide a router's status.
-    let reported: HashSet<_> = all.iter().map(|(it, _)| &it.object).collect();
+    let reported: HashSet<_> =
+        all.iter().map(|(it, _)| it).chain(&covered).map(|it| &it.object).collect();
     let services = runtime.services.keys().map(|name| status.service_verdict(name));
     let others: Vec<_> =
         services.filter(|it| is_alert(it) && !reported.contains(&it.object)).collect();
@@ -179,6 +219,20 @@ fn collect_problems<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     }
     all.extend(status.tcp_service_problems().into_iter().map(|verdict| (verdict, None)));
     all
+}
+
+/// A server's errors also show in its router's visitors and check. Keeps the worst of these
+/// verdicts, with the first of the others as its detail, and returns the others.
+fn fold_failing_requests(verdicts: &mut Vec<Arc<Verdict>>) -> Vec<Arc<Verdict>> {
+    let mut failing =
+        Vec::from_iter(verdicts.extract_if(.., |it| it.code == Code::UpstreamFailing));
+    failing.sort_by_key(|it| Reverse(it.state));
+    let others = failing.split_off(failing.len().min(1));
+    if let (Some(worst), Some(other)) = (failing.first_mut(), others.first()) {
+        Arc::make_mut(worst).detail.get_or_insert_with(|| other.cause.replace('`', ""));
+    }
+    verdicts.append(&mut failing);
+    others
 }
 
 /// Returns the children of `weighted` services that get no requests, such as the idle one of blue

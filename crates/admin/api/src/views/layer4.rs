@@ -9,11 +9,11 @@ use std::time::Instant;
 use balance::CoarseInstant;
 use config::dynamic::{ObjectMap, TcpMiddleware, TcpRouter, TcpService, UdpRouter, UdpService};
 use routing::compile::{Layer4ObjectInfo, RuntimeStatus};
-use routing::{MemberStatus, ServerPool, provider_of};
+use routing::{ServerPool, provider_of};
 use serde::Serialize;
 use site_status::ServerSubject;
 
-use super::servers::{ServerFailuresView, matches_health_filter};
+use super::server_states::{ClusterServers, PoolEntry, ServerStateView, coarse_now};
 use super::{RedactedSettings, error_messages};
 use crate::list_query::{ListPage, ListQuery, NamedItem};
 use crate::routes::ConfigSection;
@@ -52,9 +52,7 @@ pub(crate) struct Layer4ServerView<'a> {
     address: &'a str,
     status: &'static str,
     weight: i64,
-    #[serde(flatten)]
-    member: MemberStatus,
-    /// Open connections or UDP sessions.
+    /// Open connections or UDP sessions. Like the other counters, it is this node's.
     open: usize,
     /// Cumulative total.
     connections: u64,
@@ -63,7 +61,7 @@ pub(crate) struct Layer4ServerView<'a> {
     bytes_to_server: u64,
     bytes_from_server: u64,
     #[serde(flatten)]
-    last_failures: ServerFailuresView,
+    cluster_state: ServerStateView,
 }
 
 /// A server in `/api/tcp/servers`.
@@ -75,67 +73,61 @@ pub(crate) struct Layer4ServerListItem<'a> {
 }
 
 /// Returns the servers of a service with their counters.
-pub(crate) fn servers<T>(info: &Layer4ObjectInfo<T>) -> Vec<Layer4ServerView<'_>> {
-    let now = CoarseInstant::from_instant(Instant::now());
-    pool_entries(info).map(|server| Layer4ServerView::new(server, now)).collect()
+pub(crate) fn servers<'a, T>(
+    service: (&'a String, &'a Layer4ObjectInfo<T>),
+    cluster: &ClusterServers,
+) -> Vec<Layer4ServerView<'a>> {
+    pool_entries(service).map(|entry| Layer4ServerView::new(entry, cluster)).collect()
 }
 
-/// Returns the TCP or UDP servers that match the query. `search` matches addresses and service
-/// names, and `status` the server status.
+/// Returns the TCP or UDP servers that match the query.
 pub(crate) fn list_all_servers<'a>(
     runtime: &'a RuntimeStatus,
     section: ConfigSection,
     query: &ListQuery,
+    cluster: &ClusterServers,
 ) -> Result<ListPage<Layer4ServerListItem<'a>>, String> {
-    let now = CoarseInstant::from_instant(Instant::now());
-    let mut found = match section {
-        ConfigSection::TcpServices => flatten_servers(&runtime.tcp_services),
-        _ => flatten_servers(&runtime.udp_services),
-    };
-    found.retain(|(service, (server, ..))| {
-        query.matches_status(server.endpoint.status(now))
-            && matches_health_filter(*server, query)
-            && query.matches_search(&[service, server.name])
-    });
+    let mut found = all_entries(runtime, section);
+    found.retain(|entry| cluster.matches(*entry, query));
     let ListPage { items, next_page, total } = query.paginate(found)?;
-    let view = |(service, server): (&'a str, PoolEntry<'a>)| Layer4ServerListItem {
-        service,
-        server: Layer4ServerView::new(server, now),
+    let view = |entry: PoolEntry<'a>| Layer4ServerListItem {
+        service: entry.service,
+        server: Layer4ServerView::new(entry, cluster),
     };
     Ok(ListPage { items: items.into_iter().map(view).collect(), next_page, total })
 }
 
-/// A server, its pool and its index there.
-type PoolEntry<'a> = (ServerSubject<'a>, &'a ServerPool, usize);
-
-fn pool_entries<T>(info: &Layer4ObjectInfo<T>) -> impl Iterator<Item = PoolEntry<'_>> {
-    ServerSubject::from_layer4(info)
-        .enumerate()
-        .filter_map(|(index, it)| Some((it, info.pool()?, index)))
+pub(crate) fn all_entries(runtime: &RuntimeStatus, section: ConfigSection) -> Vec<PoolEntry<'_>> {
+    match section {
+        ConfigSection::TcpServices => runtime.tcp_services.iter().flat_map(pool_entries).collect(),
+        _ => runtime.udp_services.iter().flat_map(pool_entries).collect(),
+    }
 }
 
-fn flatten_servers<T>(services: &ObjectMap<Layer4ObjectInfo<T>>) -> Vec<(&str, PoolEntry<'_>)> {
-    let services = services.iter();
-    services
-        .flat_map(|(name, info)| pool_entries(info).map(move |it| (name.as_str(), it)))
-        .collect()
+fn pool_entries<'a, T>(
+    (service, info): (&'a String, &'a Layer4ObjectInfo<T>),
+) -> impl Iterator<Item = PoolEntry<'a>> {
+    let servers = ServerSubject::from_layer4(info).enumerate();
+    servers.filter_map(move |(index, server)| {
+        Some(PoolEntry { service, server, pool: info.pool()?, index })
+    })
 }
 
 impl<'a> Layer4ServerView<'a> {
-    fn new((server, pool, index): PoolEntry<'a>, now: CoarseInstant) -> Self {
+    fn new(entry: PoolEntry<'a>, cluster: &ClusterServers) -> Self {
+        let PoolEntry { server, pool, index, .. } = entry;
         let value = |count: &AtomicU64| count.load(Relaxed);
         let totals = &server.endpoint.totals;
         Self {
             address: server.name,
-            status: server.endpoint.status(now),
+            status: server.endpoint.status(coarse_now()),
             weight: pool.weight(index),
-            member: pool.member_status(index, now),
             open: server.endpoint.open_connections.value(),
             connections: value(&totals.connections),
             failures: value(&totals.failures),
             bytes_to_server: value(&totals.bytes_sent),
             bytes_from_server: value(&totals.bytes_received),
-            last_failures: ServerFailuresView::new(server, now),
+            cluster_state: cluster.view(entry),
         }
     }
 }

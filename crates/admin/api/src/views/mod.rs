@@ -12,6 +12,7 @@ pub(crate) mod object_status;
 pub(crate) mod overview;
 pub(crate) mod routers;
 pub(crate) mod search;
+pub(crate) mod server_states;
 pub(crate) mod servers;
 pub(crate) mod services;
 pub(crate) mod sites;

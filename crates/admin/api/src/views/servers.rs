@@ -1,16 +1,14 @@
-//! Views of a service's servers, including operator overrides.
+//! Views of an HTTP service's servers, including operator overrides.
 
 use std::borrow::Cow;
-use std::time::Instant;
 
-use balance::CoarseInstant;
 use config::redacted_url;
+use routing::LoadBalancer;
 use routing::compile::RuntimeStatus;
-use routing::{LastFailure, LoadBalancer, MemberStatus};
 use serde::Serialize;
-use site_status::{ServerSubject, Verdict};
+use site_status::ServerSubject;
 
-use super::traffic::format_time;
+use super::server_states::{ClusterServers, PoolEntry, ServerStateView, coarse_now};
 use crate::list_query::{ListPage, ListQuery};
 
 /// A server in `/api/http/services/{name}/servers`.
@@ -18,7 +16,7 @@ use crate::list_query::{ListPage, ListQuery};
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ServerView<'a> {
     url: Cow<'a, str>,
-    /// `UP`, `DOWN`, `DRAIN` or `MAINT`, as in `serverStatus`.
+    /// `UP`, `DOWN`, `DRAIN` or `MAINT` on this node, as in `serverStatus`.
     status: &'static str,
     /// Administrative state set by an override.
     state: &'static str,
@@ -26,44 +24,7 @@ pub(crate) struct ServerView<'a> {
     weight: i64,
     configured_weight: i64,
     #[serde(flatten)]
-    member: MemberStatus,
-    #[serde(flatten)]
-    last_failures: ServerFailuresView,
-}
-
-/// Outage, last failure and verdict of a server.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ServerFailuresView {
-    /// When the server went down, and why.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) outage: Option<FailureView>,
-    /// The last request or connection that failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_failure: Option<FailureView>,
-    health: Verdict,
-}
-
-#[derive(Serialize)]
-pub(crate) struct FailureView {
-    time: String,
-    why: Box<str>,
-}
-
-impl ServerFailuresView {
-    pub(crate) fn new(server: ServerSubject<'_>, now: CoarseInstant) -> Self {
-        let endpoint = server.endpoint;
-        let view = |failure: std::sync::Arc<LastFailure>| FailureView {
-            time: format_time(failure.time),
-            why: failure.reason.clone(),
-        };
-        let is_down = !endpoint.health.is_up(now);
-        Self {
-            outage: endpoint.last_failures.outage().filter(|_| is_down).map(view),
-            last_failure: endpoint.last_failures.failure().map(view),
-            health: server.verdict(Instant::now()),
-        }
-    }
+    cluster_state: ServerStateView,
 }
 
 /// A server in `/api/http/servers`.
@@ -74,61 +35,62 @@ pub(crate) struct ServerListItem<'a> {
     server: ServerView<'a>,
 }
 
-/// Returns the servers of all services that match the query. `search` matches URLs and service
-/// names, and `status` the server status.
+/// Returns the servers of all services that match the query.
 pub(crate) fn list_all<'a>(
     runtime: &'a RuntimeStatus,
     query: &ListQuery,
+    cluster: &ClusterServers,
 ) -> Result<ListPage<ServerListItem<'a>>, String> {
-    let now = CoarseInstant::from_instant(Instant::now());
-    let balancers = runtime.services.iter().filter_map(|(name, info)| {
-        info.compiled.as_ref()?.0.load_balancer().map(|balancer| (name.as_str(), balancer))
-    });
-    let found: Vec<_> = balancers
-        .flat_map(|(service, balancer)| {
-            let servers = balancer.servers.iter().enumerate();
-            servers
-                .map(move |(index, server)| (service, balancer, index, server.endpoint.status(now)))
-        })
-        .filter(|(service, balancer, index, status)| {
-            let server = ServerSubject::from_http(balancer, &balancer.servers[*index]);
-            query.matches_status(status)
-                && matches_health_filter(server, query)
-                && query.matches_search(&[service, &redacted_url(&balancer.servers[*index].url)])
-        })
-        .collect();
-    let ListPage { items, next_page, total } = query.paginate(found)?;
-    let view = |(service, balancer, index, _)| ServerListItem {
-        service,
-        server: ServerView::new(balancer, index, now),
-    };
-    Ok(ListPage { items: items.into_iter().map(view).collect(), next_page, total })
-}
-
-/// Returns `true` if a server passes the `health` filter.
-pub(super) fn matches_health_filter(server: ServerSubject<'_>, query: &ListQuery) -> bool {
-    query.health_filter.is_empty()
-        || query.matches_health(server.verdict(Instant::now()).state.as_str())
+    let found = all_entries(runtime).filter(|entry| cluster.matches(*entry, query));
+    let ListPage { items, next_page, total } = query.paginate(found.collect())?;
+    let items = items.into_iter().map(|entry| ServerListItem::new(entry, cluster)).collect();
+    Ok(ListPage { items, next_page, total })
 }
 
 /// Returns all servers of a load balancer, in configuration order.
-pub(crate) fn list(balancer: &LoadBalancer) -> Vec<ServerView<'_>> {
-    let now = CoarseInstant::from_instant(Instant::now());
-    (0..balancer.servers.len()).map(|index| ServerView::new(balancer, index, now)).collect()
+pub(crate) fn list<'a>(
+    service: &'a str,
+    balancer: &'a LoadBalancer,
+    cluster: &ClusterServers,
+) -> Vec<ServerView<'a>> {
+    entries(service, balancer).map(|entry| ServerView::new(entry, cluster)).collect()
+}
+
+pub(crate) fn all_entries(runtime: &RuntimeStatus) -> impl Iterator<Item = PoolEntry<'_>> {
+    let balancers = runtime.services.iter().filter_map(|(name, info)| {
+        info.compiled.as_ref()?.0.load_balancer().map(|balancer| (name, balancer))
+    });
+    balancers.flat_map(|(service, balancer)| entries(service, balancer))
+}
+
+fn entries<'a>(
+    service: &'a str,
+    balancer: &'a LoadBalancer,
+) -> impl Iterator<Item = PoolEntry<'a>> {
+    balancer.servers.iter().enumerate().map(move |(index, server)| PoolEntry {
+        service,
+        server: ServerSubject::from_http(balancer, server),
+        pool: &balancer.pool,
+        index,
+    })
+}
+
+impl<'a> ServerListItem<'a> {
+    pub(crate) fn new(entry: PoolEntry<'a>, cluster: &ClusterServers) -> Self {
+        Self { service: entry.service, server: ServerView::new(entry, cluster) }
+    }
 }
 
 impl<'a> ServerView<'a> {
-    fn new(balancer: &'a LoadBalancer, index: usize, now: CoarseInstant) -> Self {
-        let LoadBalancer { servers, pool, .. } = balancer;
-        let server = &servers[index];
+    fn new(entry: PoolEntry<'a>, cluster: &ClusterServers) -> Self {
+        let PoolEntry { server, pool, index, .. } = entry;
         Self {
-            url: redacted_url(&server.url),
-            status: server.endpoint.status(now),
+            url: redacted_url(server.name),
+            status: server.endpoint.status(coarse_now()),
             state: server.endpoint.overrides.own_admin_state().as_str(),
             weight: pool.weight(index),
             configured_weight: pool.configured_weight(index),
-            member: pool.member_status(index, now),
-            last_failures: ServerFailuresView::new(ServerSubject::from_http(balancer, server), now),
+            cluster_state: cluster.view(entry),
         }
     }
 }

@@ -12,8 +12,8 @@ use control::sites::SiteDefinition;
 use routing::{provider_of, qualify};
 use serde::Serialize;
 use site_status::{
-    CertificateStatus, IndexedRouter, Site, SiteAccess, SiteChange, State, StatusEvaluator,
-    Verdict, reachable_balancers,
+    CertificateStatus, IndexedRouter, ObjectKind, Site, SiteAccess, SiteChange, State,
+    StatusEvaluator, Verdict, reachable_balancers,
 };
 
 use super::traffic::round_significant;
@@ -76,7 +76,23 @@ struct UpstreamView<'a> {
     service: Cow<'a, str>,
     targets: Vec<Cow<'a, str>>,
     target_count: usize,
+    /// The worst of all the site's upstreams.
     status: Arc<Verdict>,
+    /// Set if `status` is about another upstream than the main one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failing_route: Option<RouterSummary<'a>>,
+}
+
+/// A router with its upstream.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RouterSummary<'a> {
+    name: &'a str,
+    rule: Cow<'a, str>,
+    service: Cow<'a, str>,
+    targets: Vec<Cow<'a, str>>,
+    target_count: usize,
+    pub(crate) status: Arc<Verdict>,
 }
 
 #[derive(Serialize)]
@@ -219,14 +235,54 @@ impl<'a> UpstreamView<'a> {
             Some((_, Some(_))) => "answer",
             Some(_) => "proxy",
         };
+        let verdict = status.site_upstream_verdict(site);
+        let failing_route = failing_side_route(status, site, &verdict).map(|router| {
+            RouterSummary { status: Arc::clone(&verdict), ..RouterSummary::new(status, router) }
+        });
         Self {
             kind,
             service,
             target_count: targets.len(),
             targets: targets.into_iter().take(TARGETS_MAX).map(redacted_url).collect(),
-            status: status.site_upstream_verdict(site),
+            status: verdict,
+            failing_route,
         }
     }
+}
+
+impl<'a> RouterSummary<'a> {
+    pub(crate) fn new(status: &StatusEvaluator<'a>, router: &'a IndexedRouter) -> Self {
+        let targets = upstream_targets(status, router);
+        Self {
+            name: &router.name,
+            rule: config::redacted_rule(&router.settings.rule),
+            service: service_name(router),
+            target_count: targets.len(),
+            targets: targets.into_iter().take(TARGETS_MAX).map(redacted_url).collect(),
+            status: status.object_verdict(ObjectKind::Routers, &router.name),
+        }
+    }
+}
+
+/// Returns the router that has the problem of a site's upstreams, unless it has the main service.
+fn failing_side_route<'a>(
+    status: &StatusEvaluator<'a>,
+    site: &'a Site,
+    verdict: &Verdict,
+) -> Option<&'a IndexedRouter> {
+    if !verdict.is_problem() || site.routers.len() == 1 {
+        return None;
+    }
+    let is_cause = |router: &&Arc<IndexedRouter>| match &verdict.object {
+        Some(object) => {
+            let mut balancers = router.service.iter().flat_map(reachable_balancers);
+            [&*router.name, &*service_name(router)].contains(&&*object.name)
+                || balancers.any(|it| *it.name == *object.name)
+        }
+        None => status.site_router_verdict(router, site).state >= verdict.state,
+    };
+    let router = site.routers.iter().filter(|it| it.service.is_some()).find(is_cause)?;
+    (service_name(router) != service_name(site.main_router())).then_some(&**router)
 }
 
 impl TrafficView {

@@ -41,6 +41,7 @@ const DRAIN: Command = Command {
         "A drained node returns 503 on /ping, so that load balancers and keepalived send traffic \
          elsewhere. It still serves any request that reaches it, and stays drained across \
          restarts.",
+        "For the last ready node of a cluster, it asks on a terminal. In a script, it warns.",
     ],
     operands: "[name]",
     flags: &[JSON, CONFIG_FILE],

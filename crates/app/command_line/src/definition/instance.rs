@@ -11,7 +11,10 @@ pub(super) const STATUS: Command = Command {
         "Shows the sites, nodes, alerts and configuration errors of the local instance that runs \
          with this configuration. A control node reports its whole cluster. Run it as root or as \
          Ferrovia's user: it connects to a Unix socket in dataDir, and needs no API.",
+        "With a hostname, a URL or a router, it shows only that site: each server's state, \
+         latency, errors and queue, and the slowest paths and busiest clients.",
     ],
+    operands: "[site]",
     flags: &[
         Flag::switch(
             "strict",
@@ -31,8 +34,8 @@ pub(super) const STATUS: Command = Command {
             ),
             (
                 "2",
-                "The status is unknown: the instance does not respond, or the arguments are \
-                 invalid",
+                "The status is unknown: the instance does not respond, no site has that name, \
+                 or the arguments are invalid",
             ),
         ],
     )],

@@ -40,6 +40,8 @@ struct ActiveDrain {
     gone: Arc<Mutex<HashSet<u64>>>,
     /// While it resumes, the IDs of the servers that have accepted a connection.
     connected: Arc<Mutex<HashSet<u64>>>,
+    /// While it resumes, the IDs of the servers to which a connection has failed.
+    refused: Arc<Mutex<HashSet<u64>>>,
 }
 
 impl LocalDrains {
@@ -59,6 +61,7 @@ impl LocalDrains {
                 changed_at: Instant::now(),
                 gone: Arc::default(),
                 connected: Arc::default(),
+                refused: Arc::default(),
             };
             self.drains.insert(key.to_owned(), drain);
         }
@@ -137,11 +140,12 @@ impl LocalDrains {
                     && !lock(&connected).contains(&endpoint.id)
                     && let Some(probe) = self.inventory.connect_probe(server)
                 {
+                    let refused = Arc::clone(&drain.refused);
                     let run = async move {
                         match probe.recheck().await {
                             true if is_standby => _ = lock(&connected).insert(endpoint.id),
                             true => endpoint.outcomes.set_probe_passed_at(Some(Instant::now())),
-                            false => {}
+                            false => _ = lock(&refused).insert(endpoint.id),
                         }
                     };
                     self.probes.entry(server.endpoint.id).or_insert_with(|| tokio::spawn(run));
@@ -240,13 +244,17 @@ impl LocalDrains {
             {
                 report.last_server_of.insert(server.service.to_owned());
             }
+            let awaits_health =
+                record.is_resuming && !drain.is_some_and(|drain| self.is_back(server, drain, now));
             report.servers.push(MachineServer {
                 protocol: server.protocol.to_owned(),
                 service: server.service.to_owned(),
                 server: redacted_url(server.name).into_owned(),
                 remaining,
-                awaits_health: record.is_resuming
-                    && !drain.is_some_and(|drain| self.is_back(server, drain, now)),
+                awaits_health,
+                check_failure: drain
+                    .filter(|_| awaits_health)
+                    .and_then(|drain| check_failure(endpoint, drain, now)),
                 awaits_reboot: record.awaits_reboot
                     && (is_blind || self.is_probed(server))
                     && !drain.is_some_and(|drain| lock(&drain.gone).contains(&endpoint.id)),
@@ -284,6 +292,15 @@ fn set_drain(endpoint: &Endpoint, drain: Option<&ActiveDrain>) {
     }
     endpoint.overrides.set_drain_phase(drain.map(|drain| drain.phase));
     endpoint.drained_machine.store(drain.map(|drain| Arc::new(drain.record.machine.to_string())));
+}
+
+/// Returns the result of the last connection probe, or else that of the health check.
+fn check_failure(endpoint: &Endpoint, drain: &ActiveDrain, now: CoarseInstant) -> Option<String> {
+    if lock(&drain.refused).contains(&endpoint.id) {
+        return Some("it accepts no connection".to_owned());
+    }
+    let outage = endpoint.last_failures.outage().filter(|_| !endpoint.health.is_up(now))?;
+    Some(outage.reason.to_string())
 }
 
 fn has_passed_since(endpoint: &Endpoint, time: Instant) -> bool {

@@ -37,7 +37,7 @@ use self::old_processes::OldProcess;
 pub use self::operations::{MachineChange, MachineError};
 use self::record::{DrainRecord, KEY_PREFIX};
 use self::status::{MachineReport, MachineSurvey};
-pub use self::status::{MachineServer, MachineState, MachineStatus};
+pub use self::status::{MachineServer, MachineState, MachineStatus, abridge};
 
 /// Starts the node queries that [`MachineDrains::reply`] handles.
 pub const QUERY_PREFIX: &str = "machines/1 ";
@@ -146,6 +146,10 @@ impl MachineDrains {
         let text = format!("{QUERY_PREFIX}{}", json!(records)).into();
         let query = NodeQuery { text, node: None, reply_bytes_max: REPLY_BYTES_MAX };
         let mut replies = self.cluster.query_nodes(&query).await;
+        // A node that has shut down has no clients. A silent one may still have some.
+        for name in self.cluster.stopped_nodes() {
+            replies.remove(&name);
+        }
         let own = self.clone().reply(query.text).await.ok_or(NodeQueryError::Invalid);
         replies.insert(self.cluster.node_name(), own);
         let new_survey = |record| MachineSurvey { record, ..MachineSurvey::default() };

@@ -1,6 +1,5 @@
 //! The operations of the API and of `ferrovia machine`.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::MachineDrains;
 use super::record::{DrainRecord, MachineName, unix_millis_after};
-use super::status::{MachineStatus, MachineSurvey};
+use super::status::{MachineStatus, MachineSurvey, abridge};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -140,7 +139,7 @@ impl MachineDrains {
         if !is_forced && !services.is_empty() {
             return Err(MachineError::Conflict(format!(
                 "{machine} has the last available server of {}; force the drain to accept an outage",
-                join(services)
+                abridge(&services)
             )));
         }
         let mut record = survey.record;
@@ -171,7 +170,7 @@ impl MachineDrains {
         if status.drained_as.iter().all(|name| *name == status.name) {
             return Ok(status);
         }
-        let names = join(status.drained_as);
+        let names = abridge(&status.drained_as);
         Err(MachineError::Conflict(format!(
             "{machine} is drained as {names}; resume it by that name"
         )))
@@ -239,10 +238,6 @@ fn no_server_error(survey: &MachineSurvey) -> MachineError {
     let missing = survey.missing_nodes.iter().flat_map(|(node, why)| ["; node ", node, " ", why]);
     let missing: String = missing.collect();
     MachineError::NotFound(format!("no server matches {}{missing}", survey.record.machine))
-}
-
-fn join(names: BTreeSet<String>) -> String {
-    Vec::from_iter(names).join(", ")
 }
 
 const DRAINS_MAX: usize = 100;

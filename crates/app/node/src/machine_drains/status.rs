@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use routing::UsageCounts;
 use serde::{Deserialize, Serialize};
+use site_status::DrainProgress;
 
 use super::record::DrainRecord;
 
@@ -52,6 +53,9 @@ pub struct MachineServer {
     pub remaining: UsageCounts,
     /// Whether a resume waits for this server.
     pub awaits_health: bool,
+    /// While a resume waits, why the server's last check failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_failure: Option<String>,
     /// Whether a resume waits for this server to go down first.
     #[serde(default)]
     pub awaits_reboot: bool,
@@ -104,9 +108,17 @@ impl MachineSurvey {
 
     /// Returns `true` if every node has applied the record, and can do without the machine.
     pub(super) fn is_idle(&self) -> bool {
-        self.missing_nodes.is_empty()
-            && self.reports.iter().all(|it| it.is_settled && it.remaining.is_zero())
+        self.progress().is_complete()
             && (self.record.is_forced || self.reports.iter().all(|it| it.last_server_of.is_empty()))
+    }
+
+    fn progress(&self) -> DrainProgress {
+        let mut progress = DrainProgress::default();
+        self.reports.iter().for_each(|report| progress.add_clients(report.remaining));
+        if !self.missing_nodes.is_empty() || self.reports.iter().any(|it| !it.is_settled) {
+            progress.add_unconfirmed_node();
+        }
+        progress
     }
 
     /// A missing node must not keep the machine out of service for the others.
@@ -132,13 +144,12 @@ impl MachineSurvey {
             true if record.moves_sticky_clients && self.is_idle() => MachineState::Drained,
             true => MachineState::Draining,
         };
-        let mut remaining = UsageCounts::default();
-        reports.iter().for_each(|report| remaining.merge(report.remaining));
         let mut servers = BTreeMap::new();
         for server in self.servers() {
             let add = |sum: &mut MachineServer| {
                 sum.remaining.merge(server.remaining);
                 sum.awaits_health |= server.awaits_health;
+                sum.check_failure = sum.check_failure.take().or(server.check_failure.clone());
                 sum.awaits_reboot |= server.awaits_reboot;
             };
             let key = (&server.protocol, &server.service, &server.server);
@@ -148,7 +159,7 @@ impl MachineSurvey {
             name: record.machine.to_string(),
             state,
             deadline: record.deadline.map(|it| util::rfc3339::format((it / 1000).cast_signed())),
-            remaining,
+            remaining: self.progress().remaining,
             missing_nodes: missing_nodes.clone(),
             last_server_of: reports.iter().flat_map(|it| it.last_server_of.clone()).collect(),
             needed_by: reports.iter().flat_map(|it| it.needed_by.clone()).collect(),
@@ -158,4 +169,15 @@ impl MachineSurvey {
     }
 }
 
+/// Names the first few of a list in a report, and counts the rest.
+pub fn abridge(names: &BTreeSet<String>) -> String {
+    let named = Vec::from_iter(names.iter().take(NAMED_MAX).map(String::as_str)).join(", ");
+    match names.len() {
+        ..=NAMED_MAX => named,
+        count @ LISTED_MAX.. => format!("{named} and at least {} more", count - NAMED_MAX),
+        count => format!("{named} and {} more", count - NAMED_MAX),
+    }
+}
+
 pub(super) const LISTED_MAX: usize = 100;
+const NAMED_MAX: usize = 5;

@@ -11,6 +11,7 @@ use http::header::PROXY_AUTHENTICATE;
 use routing::{LoadBalancer, QueueError, Service, SessionRole, UsageGuard, UsageKind};
 use telemetry::ReasonCode;
 
+use crate::current_work;
 use crate::http::exchange_loop::ExchangeDriver;
 use crate::http::hold::AfterHold;
 use crate::http::local_responses::failure_response;
@@ -201,6 +202,7 @@ impl<'s> ExchangeDriver<'s> {
         };
         let (worker, server) = (self.worker, &balancer.servers[pick.index]);
         self.last_server_id = Some(server.endpoint.id);
+        current_work::with(|work| work.server_id.set(self.last_server_id));
         match pick.session {
             SessionRole::Holder => self.session_server_id = self.last_server_id,
             SessionRole::Trial => server.endpoint.responses.record_trial(worker.clock.coarse_now()),

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
-use telemetry::saturation::{InFlightRequest, ServiceLoad, ServiceProtocol, ShedCause, WORK_BYTES};
+use telemetry::saturation::{
+    IN_FLIGHT_LISTED_PER_GROUP, InFlightRequest, ServiceLoad, ServiceProtocol, ShedCause,
+    WORK_BYTES,
+};
 
 use super::policy::AbortOrder;
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
@@ -14,17 +17,17 @@ use crate::work::{Work, record_shed};
 
 type Group = Vec<(Instant, Rc<DeadlineTimer>)>;
 
-/// Returns the oldest requests of each service, both of those that wait and those that stream.
+/// Returns the oldest requests of each server, both of those that wait and those that stream.
 pub(crate) fn oldest_requests(clock: &CoarseClock) -> Vec<InFlightRequest> {
     let now = clock.now();
     let mut groups: HashMap<_, Group> = HashMap::default();
     clock.for_each_work(|timer, work| {
         if work.is_listed() && work.started_at + LISTED_AGE_MIN <= now {
-            let group =
-                groups.entry((Arc::as_ptr(&work.load), work.status.get().is_some())).or_default();
+            let key = (Arc::as_ptr(&work.load), work.server_id.get(), work.status.get().is_some());
+            let group = groups.entry(key).or_default();
             let index = group.partition_point(|(started_at, _)| *started_at <= work.started_at);
             group.insert(index, (work.started_at, Rc::clone(timer)));
-            group.truncate(LISTED_PER_GROUP);
+            group.truncate(IN_FLIGHT_LISTED_PER_GROUP);
         }
     });
     let timers = groups.values().flatten();
@@ -71,4 +74,3 @@ fn awaits_response(work: &Work) -> bool {
 }
 
 const LISTED_AGE_MIN: Duration = Duration::from_secs(1);
-const LISTED_PER_GROUP: usize = 10;

@@ -48,7 +48,7 @@ fn drain_switch_and_drain_button_show_each_other() {
     let Some(mut desk) = start(&SHOP.replace("127.0.0.1:1", &servers)) else { return };
     desk.toggle_and_save("drain-0");
     desk.open("http/services/s@file");
-    desk.browser.wait_for_text("no clients on this node, weight 0 (the site form's Drain switch)");
+    desk.browser.wait_for_text("no clients, weight 0 (the site form's Drain switch)");
     desk.press("Drain");
     desk.click_on("dialog .main");
     desk.browser.wait_for_text("Resume");

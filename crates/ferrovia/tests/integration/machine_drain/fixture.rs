@@ -15,13 +15,13 @@ use testkit::wait::eventually;
 use crate::binary::{ferrovia, ferrovia_command};
 
 /// Responds with its name, over HTTP and UDP on the same port.
-pub(super) struct Machine {
-    pub(super) address: String,
-    pub(super) is_failing: Arc<AtomicBool>,
+pub(crate) struct Machine {
+    pub(crate) address: String,
+    pub(crate) is_failing: Arc<AtomicBool>,
 }
 
 impl Machine {
-    pub(super) fn start(name: &'static str) -> Self {
+    pub(crate) fn start(name: &'static str) -> Self {
         let (listener, datagrams, address) = loop {
             let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
             let address = listener.local_addr().expect("an address");
@@ -45,7 +45,7 @@ impl Machine {
         Self { address, is_failing }
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 }
@@ -71,10 +71,10 @@ fn serve(mut stream: &TcpStream, name: &str, is_failing: &AtomicBool) -> io::Res
     Ok(())
 }
 
-pub(super) const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
+pub(crate) const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
 
 /// Returns routes that prefer the first URL.
-pub(super) fn routes(urls: &[String], options: Value) -> Value {
+pub(crate) fn routes(urls: &[String], options: Value) -> Value {
     let mut balancer = options;
     balancer["strategy"] = json!("first");
     balancer["servers"] = urls.iter().map(|url| json!({"url": url})).collect();
@@ -84,11 +84,11 @@ pub(super) fn routes(urls: &[String], options: Value) -> Value {
     }})
 }
 
-pub(super) fn proxy(routes: &Value) -> ProxyBuilder {
+pub(crate) fn proxy(routes: &Value) -> ProxyBuilder {
     ferrovia().with_data_dir().routes(&routes.to_string())
 }
 
-pub(super) fn command(proxy: &RunningProxy, line: &str) -> Command {
+pub(crate) fn command(proxy: &RunningProxy, line: &str) -> Command {
     let mut command = ferrovia_command();
     command.args(line.split(' ')).arg("--configFile").arg(proxy.static_file());
     command
@@ -96,7 +96,7 @@ pub(super) fn command(proxy: &RunningProxy, line: &str) -> Command {
 
 /// Runs `ferrovia machine`, and checks its exit code and a part of its output.
 #[track_caller]
-pub(super) fn check(proxy: &RunningProxy, line: &str, code: i32, expected: &str) {
+pub(crate) fn check(proxy: &RunningProxy, line: &str, code: i32, expected: &str) {
     await_listed(proxy, "");
     let timeout = if line.contains("--timeout") { "" } else { " --timeout=90s" };
     let output = command(proxy, &format!("machine {line}{timeout}")).output().expect("output");
@@ -104,14 +104,14 @@ pub(super) fn check(proxy: &RunningProxy, line: &str, code: i32, expected: &str)
     assert!(output.status.code() == Some(code) && text.contains(expected), "{line}: {text}");
 }
 
-pub(super) fn await_listed(proxy: &RunningProxy, expected: &str) {
+pub(crate) fn await_listed(proxy: &RunningProxy, expected: &str) {
     eventually(&format!("the list has {expected:?}"), || {
         let output = command(proxy, "machine list").output().expect("output");
         output.status.success() && String::from_utf8_lossy(&output.stdout).contains(expected)
     });
 }
 
-pub(super) fn send(address: SocketAddr, line: &str, headers: &str) -> TcpStream {
+pub(crate) fn send(address: SocketAddr, line: &str, headers: &str) -> TcpStream {
     let mut stream = testkit::client::connect(address).expect("a connection");
     write!(stream, "{line} HTTP/1.1\r\nHost: a.test\r\n{headers}\r\n").expect("a request");
     stream
@@ -119,7 +119,7 @@ pub(super) fn send(address: SocketAddr, line: &str, headers: &str) -> TcpStream 
 
 /// Reads a response up to the name of its machine, and checks that name.
 #[track_caller]
-pub(super) fn expect_from(stream: &TcpStream, name: &str) -> String {
+pub(crate) fn expect_from(stream: &TcpStream, name: &str) -> String {
     let mut bytes = Vec::new();
     let result = BufReader::new(stream).read_until(b'>', &mut bytes);
     let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -129,7 +129,7 @@ pub(super) fn expect_from(stream: &TcpStream, name: &str) -> String {
 
 /// Checks that the connection ends without a final chunk.
 #[track_caller]
-pub(super) fn expect_cut(mut stream: TcpStream) {
+pub(crate) fn expect_cut(mut stream: TcpStream) {
     let mut rest = Vec::new();
     let result = stream.read_to_end(&mut rest).map_err(|error| error.kind());
     assert!(matches!(result, Ok(_) | Err(io::ErrorKind::ConnectionReset)), "{result:?}");

@@ -6,7 +6,7 @@ use alerting::{AlertKey, Extent};
 use availability::{CheckGrade, CheckHistory, CheckSignal, Decision, Signals, VisitorSignal};
 use config::dynamic::{AccessRestriction, Middleware, SiteCheckMode};
 use provider_api::InstanceFailure;
-use telemetry::visits::{VisitSubject, hash_host};
+use telemetry::visits::{VisitResult, VisitSubject, hash_host};
 
 use super::StatusEvaluator;
 use crate::code::Code;
@@ -287,7 +287,10 @@ impl StatusEvaluator<'_> {
             VisitorSignal::Doubtful { percent, .. } => (State::Warning, percent),
             VisitorSignal::Silent | VisitorSignal::Working => return None,
         };
-        Some(failure_verdict(state, percent, details.last_failure.as_ref(), &router.name))
+        let last = details.last_failure.as_ref();
+        let verdict = failure_verdict(state, percent, last, &router.name);
+        let is_hanging = matches!(last, None | Some(VisitResult::Abandoned));
+        Some(if is_hanging { self.with_busiest_server(verdict, router) } else { verdict })
     }
 
     /// A failure stays until the next check. Other results end with a change to the router, or

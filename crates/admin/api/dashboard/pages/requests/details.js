@@ -40,6 +40,7 @@ export function openDetails(parent, request, reasons, signal) {
         "div",
         { class: `request-reason ${statusTone(request)}` },
         reasonOf(request, reasons),
+        explainLink(request),
         wafOf(request, signal),
       ),
       section("Route", {}, line(stations(request), "Route")),
@@ -69,6 +70,13 @@ function reasonOf({ reason, middleware, upstream, server, status }, reasons) {
     ? reasons[reason]
     : { cause: reason, fix: "" };
   return [h("p", {}, h("b", {}, sentence(cause))), fix ? h("p", {}, sentence(fix)) : null];
+}
+
+/** @param {LoggedRequest} request */
+function explainLink({ reason, method, scheme, site, path, entryPoint }) {
+  if (reason !== "no_router_matched" || !site) return null;
+  const href = page(["explain"], { url: `${scheme}://${site}${path ?? "/"}`, method, entryPoint });
+  return h("p", {}, h("a", { href }, "Explain this request"));
 }
 
 /**

@@ -16,6 +16,7 @@ const FIELDS = [
 ];
 const CHIPS = {
   node: "Node",
+  exactPath: "Path",
   entryPoint: "Entry point",
   router: "Router",
   service: "Service",
@@ -66,7 +67,10 @@ export function filterForm(query, signal, changed) {
   function value() {
     const typed = [...inputs, order].map((one) => [one.name, one.value.trim()]);
     const linked = Object.keys(CHIPS).map((name) => [name, query.get(name)]);
-    return Object.fromEntries([...typed, ...linked].filter(([, text]) => text));
+    const filter = Object.fromEntries([...typed, ...linked].filter(([, text]) => text));
+    // The API would read a bare number as seconds, but the page shows milliseconds.
+    if (/^\d+(\.\d+)?$/.test(filter.minDuration ?? "")) filter.minDuration += "ms";
+    return filter;
   }
 
   function drawChips() {

@@ -3,7 +3,7 @@
 
 import { h, renew, write } from "../../dom.js";
 import { duration } from "../../format.js";
-import { statusCode } from "./table.js";
+import { serverName, statusCode } from "./table.js";
 
 /** @typedef {import("./types.js").InFlightRequest} InFlightRequest */
 
@@ -19,13 +19,17 @@ export function inFlightTable() {
   const node = h("details", { class: "in-flight", hidden: true }, title, table);
   return {
     node,
-    /** @param {InFlightRequest[]} requests Those that wait come first, and the oldest leads. */
-    update(requests) {
+    /**
+     * @param {InFlightRequest[]} requests Those that wait come first, and the oldest leads.
+     * @param {boolean} isKnown Whether an empty list means that there are none.
+     */
+    update(requests, isKnown) {
       const [oldest] = requests;
       const verb = oldest?.status ? "streamed" : "waited";
+      const absence = isKnown ? "none is older than a second" : "not known for this search";
       const summary = oldest
         ? `one for ${oldest.site} has ${verb} for ${duration(oldest.age)}`
-        : "none is older than a second";
+        : absence;
       write(title, `Oldest requests in flight: ${summary}`);
       // It stays once shown, so that the list below does not jump.
       node.hidden &&= !oldest;
@@ -36,8 +40,9 @@ export function inFlightTable() {
 }
 
 /** @param {InFlightRequest} request */
-function row({ age, status, method, site, path, service, client, node }) {
-  const remarks = [service, client && `from ${client}`, node && `on ${node}`].filter(Boolean);
+function row({ age, status, method, site, path, service, server, client, node }) {
+  const upstream = server && `at ${serverName(server)}`;
+  const remarks = [service, upstream, client && `from ${client}`, node && `on ${node}`].filter(Boolean);
   return h(
     "tr",
     {},

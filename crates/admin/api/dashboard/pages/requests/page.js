@@ -119,7 +119,7 @@ function resultView(main, signal, showMore) {
       renew(message, [!matched, filter], () => (matched ? null : emptyState(found, filter)));
       renew(top, [topPaths, topClients, topErrors, filter], () => topLists(found, filter));
       table.update(found);
-      inFlight.update(found.inFlight ?? []);
+      inFlight.update(found.inFlight ?? [], found.isInFlightKnown);
     },
     /** @param {Problem} problem */
     fail({ status, message: text }) {

@@ -39,9 +39,10 @@ function topList(title, { counted, since, items }, filter) {
   const rows = items.map(({ count: times, ...fields }) => {
     const { site = "", path = "", client, status, reason } = fields;
     const text = client ?? (site + path || "No hostname");
+    const narrowed = { ...filter, ...fields, ...(path && { path: null, exactPath: path }) };
     const link = h(
       "a",
-      { href: page(["requests"], { ...filter, ...fields }), title: text },
+      { href: page(["requests"], narrowed), title: text },
       status ? statusCode({ status, error: true }) : null,
       h("span", { class: "top-name" }, text, reason ? h("small", {}, reason) : null),
       h("b", {}, count(times)),

@@ -14,7 +14,7 @@
  * }} LoggedRequest
  * @typedef {{
  *   age: number, client: ?string, method: string, site: string, path: ?string, router: string,
- *   service: string, status: ?number, node?: string,
+ *   service: string, server?: ?string, status: ?number, node?: string,
  * }} InFlightRequest
  * @typedef {{
  *   count: number, site?: string, path?: string, client?: string, status?: number, reason?: ?string,
@@ -26,6 +26,7 @@
  *   started: string, dropped: number, matched: number, requests: LoggedRequest[],
  *   topPaths: ?TopList, topClients: ?TopList, topErrors: TopList, inFlight?: InFlightRequest[],
  *   slowestPaths: ?(Timing & { path: string })[], slowestServers: (Timing & { server: string })[],
+ *   timedSeconds: ?number, isInFlightKnown: boolean,
  *   reasons: Record<string, { cause: string, fix: string }>,
  * }} SearchResult
  */
