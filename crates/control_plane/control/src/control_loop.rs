@@ -243,7 +243,7 @@ impl ControlLoop {
     fn next_deadline(&self) -> Option<Instant> {
         let all = [
             self.startup_deadline.or(self.next_evaluation()),
-            self.throttle.deadline(),
+            self.throttle.deadline(now()),
             self.list_wait.deadline,
             self.lint_task.next_run_at(),
         ];

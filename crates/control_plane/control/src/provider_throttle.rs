@@ -89,10 +89,11 @@ impl UpdateThrottle {
         passing
     }
 
-    /// Returns when the next pending update is due.
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+    /// Returns when the next pending update is due. That is `now` for one that was waiting when
+    /// [`Self::record_cost`] opened its gate.
+    pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         let waiting = self.providers.values().filter(|gate| gate.pending.is_some());
-        waiting.filter_map(|gate| gate.next_allowed_at(self.burst_tolerance())).min()
+        waiting.map(|gate| gate.next_allowed_at(self.burst_tolerance()).unwrap_or(now)).min()
     }
 }
 
@@ -153,6 +154,19 @@ mod tests {
     }
 
     #[test]
+    fn update_that_waits_during_the_first_evaluation_is_due_after_it() {
+        let start = Instant::now();
+        let mut throttle = UpdateThrottle::new(Duration::from_secs(2));
+        throttle.enqueue(update("local-ca", "a"));
+        check(&throttle.take_due(start), &["a"]);
+        throttle.enqueue(update("local-ca", "b"));
+        check(&throttle.take_due(start), &[]);
+        throttle.record_cost(Duration::from_millis(1));
+        assert_eq!(throttle.deadline(start), Some(start));
+        check(&throttle.take_due(start), &["b"]);
+    }
+
+    #[test]
     fn throttle_applies_first_update_then_only_the_latest() {
         let interval = Duration::from_secs(2);
         let start = Instant::now();
@@ -162,9 +176,9 @@ mod tests {
         throttle.enqueue(update("file", "b"));
         throttle.enqueue(update("file", "c"));
         check(&throttle.take_due(start + interval / 2), &[]);
-        assert_eq!(throttle.deadline(), Some(start + interval));
+        assert_eq!(throttle.deadline(start), Some(start + interval));
         check(&throttle.take_due(start + interval), &["c"]);
-        assert_eq!(throttle.deadline(), None);
+        assert_eq!(throttle.deadline(start), None);
     }
 
     #[test]
