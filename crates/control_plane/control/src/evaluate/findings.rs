@@ -16,6 +16,7 @@ use routing::{provider_of, qualify, split_name};
 use tls::{DiagnosticSubject, TlsDiagnostic};
 
 use super::closed_hints::{fail_closed_hint, fail_closed_routers, layer4_closed_hint};
+use super::foreign_keys::add_foreign_key_hint;
 use super::last_good_status::{LAST_GOOD_HINT, UnreadableObjects, is_last_good_note};
 use super::source_locations::LocationIndex;
 use crate::aggregate::{DEFAULT_TLS_NAME, MergedConfig, ObjectId, StaticInputs};
@@ -69,6 +70,7 @@ impl DiagnosticsBuilder {
         collector.collect_objects();
         collector.collect_layer4();
         collector.diagnostics.iter_mut().for_each(add_fix_hint);
+        collector.diagnostics.iter_mut().for_each(add_foreign_key_hint);
         collector.diagnostics
     }
 }

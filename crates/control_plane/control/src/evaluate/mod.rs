@@ -12,6 +12,7 @@ mod closed_hints;
 mod closed_routers;
 mod fail_closed;
 mod findings;
+mod foreign_keys;
 mod grace_periods;
 mod last_good;
 mod last_good_status;
