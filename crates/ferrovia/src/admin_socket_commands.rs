@@ -138,6 +138,9 @@ pub(crate) fn reload(args: &Arguments) -> ExitCode {
             let process =
                 std::env::var("MAINPID").ok().and_then(|it| Pid::from_raw(it.parse().ok()?));
             return match process.map(|process| kill_process(process, Signal::HUP)) {
+                Some(Ok(())) if args.is_set("strict") => crate::print_error(
+                    "ferrovia: sent SIGHUP, but --strict needs dataDir to learn the result",
+                ),
                 Some(Ok(())) if format == OutputFormat::Json => {
                     format.print("", &json!({"reloaded": null, "message": "sent SIGHUP"}))
                 }
@@ -165,7 +168,8 @@ pub(crate) fn reload(args: &Arguments) -> ExitCode {
         }
         crate::print_notice("these parts of the dynamic configuration are not in effect");
     }
-    ExitCode::from(u8::from(!is_applied))
+    let is_file_rejected = findings.iter().any(|finding| finding["isFile"] != false);
+    ExitCode::from(u8::from(!is_applied || args.is_set("strict") && is_file_rejected))
 }
 
 /// Returns the path of the command socket of the instance that runs with this configuration.

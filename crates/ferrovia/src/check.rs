@@ -15,7 +15,13 @@ pub(crate) fn run(args: &Arguments) -> ExitCode {
         Err(problem) => return crate::report_usage_error(args, &problem),
     };
     // The static configuration reports operands that are not input files.
-    let (mut named, mut rest) = InputFiles::classify(&args.operands);
+    let (mut named, mut rest) = match (args.value("replaces"), args.operands.as_slice()) {
+        (None, operands) => InputFiles::classify(operands),
+        (Some(replaced), [file]) => (InputFiles::for_replacement(file, replaced), Vec::new()),
+        (Some(_), _) => {
+            return crate::report_usage_error(args, "--replaces needs exactly one file");
+        }
+    };
     rest.extend_from_slice(&args.static_flags);
     if let Some(file) = args.value("configFile").map(PathBuf::from)
         && !named.static_configs.is_empty()

@@ -1,5 +1,6 @@
 //! The check target: the proxy's configuration, and input files that replace its provider sources.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use providers::{
 };
 use proxy::entry_point_config;
 
+use crate::candidate_files::{self, CandidateDirectory};
 use crate::external_ref_placeholders::UnavailableSources;
 use crate::input_files::{self, InputFiles};
 use crate::load_config;
@@ -31,6 +33,8 @@ pub(crate) struct CheckTarget {
     pub(crate) source_name: String,
     /// A hint in case this is not the intended configuration.
     pub(crate) hint: Option<&'static str>,
+    /// Says which file each candidate replaces.
+    pub(crate) placements: Vec<String>,
 }
 
 impl CheckTarget {
@@ -115,6 +119,7 @@ impl CheckTarget {
                 unavailable_sources,
                 source_name: source,
                 hint,
+                placements: Vec::new(),
             },
             loaded,
         )
@@ -124,7 +129,7 @@ impl CheckTarget {
     pub(crate) fn build_providers(
         &mut self,
         configuration: &StaticConfiguration,
-    ) -> Vec<Arc<dyn Provider>> {
+    ) -> Result<Vec<Arc<dyn Provider>>, Diagnostic> {
         let mut providers = providers::providers_from_config(configuration);
         if !self.input_files.consul_services.is_empty() {
             providers.retain(|provider| !provider.name().starts_with("consulcatalog"));
@@ -134,13 +139,9 @@ impl CheckTarget {
                 &settings,
             )));
         }
-        let settings = configuration.providers.file.as_ref();
-        let known = settings.and_then(FileProvider::new);
-        let is_known = |file: &PathBuf| known.as_ref().is_some_and(|it| it.includes_file(file));
-        if !self.input_files.dynamic.iter().all(is_known) {
+        if let Some(files) = self.build_file_provider(configuration)? {
             providers.retain(|provider| &*provider.name() != "file");
-            providers.push(Arc::new(FileProvider::from_files(self.input_files.dynamic.clone())));
-            self.unavailable_sources.providers.insert("file".into());
+            providers.push(Arc::new(files));
         }
         if let Some(manifests) = &self.manifests {
             providers.retain(|provider| !provider.name().starts_with("kubernetes"));
@@ -156,7 +157,41 @@ impl CheckTarget {
                 .extend(limited.map(|group| Arc::<str>::from(group.provider)));
             providers.push(Arc::new(build_compose_provider(compose.clone(), configuration)));
         }
-        providers
+        Ok(providers)
+    }
+
+    /// Returns `None` if the configured file provider reads the input files already.
+    fn build_file_provider(
+        &mut self,
+        configuration: &StaticConfiguration,
+    ) -> Result<Option<FileProvider>, Diagnostic> {
+        let InputFiles { dynamic, is_dynamic_complete, replaced, .. } = &self.input_files;
+        let settings = configuration.providers.file.as_ref();
+        let known = settings.and_then(FileProvider::new).map(|it| it.files()).unwrap_or_default();
+        let known = BTreeSet::from_iter(known.iter().filter_map(|file| file.canonicalize().ok()));
+        let is_known = |file: &PathBuf| file.canonicalize().is_ok_and(|it| known.contains(&it));
+        if replaced.is_none() && dynamic.iter().all(is_known) {
+            return Ok(None);
+        }
+        let directory = CandidateDirectory::open(configuration).filter(|_| !is_dynamic_complete);
+        if let Some(mut directory) = directory {
+            match replaced {
+                Some(replaced) => {
+                    let path = directory.resolve_target(replaced);
+                    let path = path.map_err(|error| Diagnostic::error("unreadable-file", error))?;
+                    directory.substitute(path, &dynamic[0]);
+                }
+                None => directory.place_all(dynamic),
+            }
+            self.placements = directory.describe();
+            return Ok(Some(directory.into_provider()));
+        }
+        let has_one_file = settings.is_some_and(|it| it.directory.is_empty());
+        let replaces_all = settings.is_some() && (has_one_file || *is_dynamic_complete);
+        if !replaces_all {
+            self.unavailable_sources.providers.insert("file".into());
+        }
+        Ok(Some(candidate_files::read_alone(dynamic, replaced.as_deref())))
     }
 
     /// Reports entry points whose HTTP/3 port the proxy's container does not publish.

@@ -14,6 +14,10 @@ pub struct InputFiles {
     pub(crate) compose: Vec<PathBuf>,
     /// Dynamic configuration for the `file` provider.
     pub(crate) dynamic: Vec<PathBuf>,
+    /// Whether `dynamic` is a whole directory, and not a part of the provider's.
+    pub(crate) is_dynamic_complete: bool,
+    /// The path that the one file in `dynamic` will have.
+    pub(crate) replaced: Option<PathBuf>,
     /// Consul service definitions.
     pub(crate) consul_services: Vec<PathBuf>,
     /// Kubernetes manifests; `-` is standard input.
@@ -40,11 +44,16 @@ impl InputFiles {
             let inside = find_dynamic_files(dir);
             if !inside.is_empty() {
                 named.dynamic.extend(inside);
+                named.is_dynamic_complete = true;
                 continue;
             }
             let name = argument.to_lowercase();
             if !EXTENSIONS.iter().any(|end| name.ends_with(end)) {
-                others.push(argument.clone());
+                // Deployment tools validate a temporary file, whose name has no such extension.
+                match dir.is_file() && Kind::detect(dir) == Kind::Dynamic {
+                    true => named.dynamic.push(dir.to_owned()),
+                    false => others.push(argument.clone()),
+                }
                 continue;
             }
             let path = PathBuf::from(argument);
@@ -63,6 +72,11 @@ impl InputFiles {
             }
         }
         (named, others)
+    }
+
+    /// Returns one dynamic file of any name, which is to be installed as `replaced`.
+    pub fn for_replacement(candidate: &str, replaced: &str) -> Self {
+        Self { dynamic: vec![candidate.into()], replaced: Some(replaced.into()), ..Self::default() }
     }
 
     /// Returns `true` if any file replaces a provider's input.

@@ -76,8 +76,9 @@ impl CheckReport {
             if !target.unavailable_sources.is_containerized {
                 acme::load_dashboard_resolvers(&mut configuration);
             }
-            let mut updates =
-                offline_evaluation::collect_updates(target.build_providers(&configuration));
+            let providers = target.build_providers(&configuration);
+            let providers = providers.map_err(|error| diagnostics.push(error)).unwrap_or_default();
+            let mut updates = offline_evaluation::collect_updates(providers);
             assumed_objects =
                 target.unavailable_sources.add_placeholders(&mut configuration, &mut updates);
             let evaluated = offline_evaluation::evaluate_updates(&configuration, &updates);
@@ -130,8 +131,9 @@ impl CheckReport {
     pub fn render_text(&self) -> String {
         let diagnostics = group_diagnostics(&self.diagnostics);
         format!(
-            "{}{}: {}{}{}",
+            "{}{}{}: {}{}{}",
             diagnostic_output::render_with_links(&diagnostics),
+            String::from_iter(self.target.placements.iter().map(|it| escape_line(it) + "\n")),
             escape_line(&self.target.source_name),
             diagnostic_output::format_counts(&diagnostics),
             self.object_counts,

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use cluster::ReloadRequest;
 use config::Diagnostic;
+use config::static_config::Providers;
 use control::ControlPlaneState;
 use provider_api::MergedProviderConfig;
 use providers::{FileProvider, FileTexts};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use super::ProxyServer;
 
@@ -26,24 +28,21 @@ impl ProxyServer {
         });
     }
 
-    /// Returns the errors that have a location in the dynamic configuration. The file provider
-    /// reads on its own task, so this waits until the state shows what the files contain now.
+    /// Returns what the dynamic configuration has that is not in effect, the files first.
     fn find_dynamic_errors(&self) -> impl Future<Output = Vec<Value>> + use<> {
         let mut state = self.process.control_state.subscribe();
         async move {
-            let before = Arc::clone(&state.borrow());
-            if before.static_configuration.providers.file.is_some() {
-                let files = tokio::task::spawn_blocking(move || read_files(&before)).await;
-                let files = files.ok().flatten();
-                let is_loaded = state.wait_for(|state| {
-                    let both = file_update(state).zip(files.as_ref());
-                    both.is_some_and(|(active, files)| shows_files(active, files))
-                });
-                let _ = tokio::time::timeout(FILES_TIMEOUT, is_loaded).await;
+            if state.borrow().static_configuration.providers.file.is_some() {
+                wait_for_files(&mut state).await;
             }
             let state = Arc::clone(&state.borrow());
-            let errors = located_errors(&state.diagnostics).take(FINDINGS_MAX);
-            errors.map(|error| json!({"code": error.code, "text": error.to_string()})).collect()
+            let of_files = state.diagnostics.iter().filter(|it| rejects_file(&state, it));
+            let others = located_errors(&state.diagnostics).filter(|it| !rejects_file(&state, it));
+            let view = |error: &Diagnostic| {
+                let is_file = rejects_file(&state, error);
+                json!({"code": error.code, "text": error.to_string(), "isFile": is_file})
+            };
+            of_files.chain(others).take(FINDINGS_MAX).map(view).collect()
         }
     }
 
@@ -68,13 +67,54 @@ impl ProxyServer {
     }
 }
 
+/// The file provider reads on its own task, so this waits until the state shows what the files
+/// contain now.
+async fn wait_for_files(state: &mut watch::Receiver<Arc<ControlPlaneState>>) {
+    let before = Arc::clone(&state.borrow());
+    let files = read_files(&before).await;
+    let is_loaded = |state: &Arc<ControlPlaneState>| {
+        let both = file_update(state).zip(files.as_ref());
+        both.is_some_and(|(active, files)| shows_files(active, files))
+    };
+    // A configured throttle holds back even the repair of an error.
+    let throttle = before.static_configuration.providers.providers_throttle_duration;
+    let is_configured = throttle != Providers::default().providers_throttle_duration;
+    let delay =
+        if is_configured { throttle.as_std().min(LARGE_FILES_TIMEOUT) } else { Duration::ZERO };
+    if tokio::time::timeout(FILES_TIMEOUT + delay, state.wait_for(is_loaded)).await.is_ok() {
+        return;
+    }
+    // A large file may still be loading. No error so far does not mean that it has none.
+    if files.is_none() || files == read_files(&before).await {
+        let is_decided = |state: &Arc<ControlPlaneState>| {
+            is_loaded(state) || state.diagnostics.iter().any(|it| rejects_file(state, it))
+        };
+        let _ = tokio::time::timeout(LARGE_FILES_TIMEOUT, state.wait_for(is_decided)).await;
+    }
+}
+
+/// Returns `true` if a finding means that a dynamic file, or a part of it, is not in effect.
+fn rejects_file(state: &ControlPlaneState, finding: &Diagnostic) -> bool {
+    let Some(settings) = &state.static_configuration.providers.file else { return false };
+    let root = if settings.directory.is_empty() { &settings.filename } else { &settings.directory };
+    match (finding.code, &finding.place) {
+        // Only a warning, but the file's previous content stays active.
+        ("empty-file", _) => true,
+        ("unreadable-file" | "unreadable-directory", None) => finding.is_error(),
+        (_, place) => {
+            finding.is_error() && place.as_ref().is_some_and(|it| it.file.starts_with(root))
+        }
+    }
+}
+
 fn file_update(state: &ControlPlaneState) -> Option<&MergedProviderConfig> {
     state.updates.iter().find(|update| *update.provider == *"file").map(Arc::as_ref)
 }
 
 /// Decodes nothing: the memory that is reserved for a reload suffices only for the provider.
-fn read_files(state: &ControlPlaneState) -> Option<FileTexts> {
-    FileProvider::new(state.static_configuration.providers.file.as_ref()?)?.read_texts()
+async fn read_files(state: &ControlPlaneState) -> Option<FileTexts> {
+    let provider = FileProvider::new(state.static_configuration.providers.file.as_ref()?)?;
+    tokio::task::spawn_blocking(move || provider.read_texts()).await.ok()?
 }
 
 /// The texts cannot show whether an error is current, because an unusable file is no source.
@@ -88,4 +128,5 @@ fn located_errors(all: &[Diagnostic]) -> impl Iterator<Item = &Diagnostic> {
 
 /// Files with errors never match, nor does a template that gives another result each time.
 const FILES_TIMEOUT: Duration = Duration::from_secs(1);
+const LARGE_FILES_TIMEOUT: Duration = Duration::from_secs(20);
 const FINDINGS_MAX: usize = 20;

@@ -36,6 +36,7 @@ mod cluster_store_faults;
 mod connection_limit;
 mod dashboard;
 mod data_nodes;
+mod deployment_gates;
 mod diff;
 mod doc_examples;
 mod docker;

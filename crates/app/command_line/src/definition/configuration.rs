@@ -16,6 +16,8 @@ pub(super) const CHECK: Command = Command {
          but certainly unintended: an unreachable router, conflicting middlewares, an expiring \
          certificate or an unused object. To explain a finding, run 'ferrovia help <code>', as in \
          'ferrovia help shadowed-router'.",
+        "A dynamic file is checked among the other files of the configured directory, in place of \
+         the one with its name or its routers. The output says which.",
         "If a Compose file defines the proxy itself, its command and volumes supply the static \
          configuration. Without the proxy's configuration, the entry points, certificate \
          resolvers and middlewares that only it could define are assumed to exist, and are listed \
@@ -31,6 +33,7 @@ pub(super) const CHECK: Command = Command {
         .choices(&["text", "json", "sarif"]),
         Flag { help: "The same as --format=json", ..JSON },
         Flag::boolean("strict", "Exit with status 1 on warnings too").kind(FlagKind::BooleanWord),
+        Flag::value("replaces", "path", "The path at which the dynamic <file> will be installed"),
         Flag::value("file", "file", "The same as <file>, as for docker compose")
             .aliases(&["f", "F"])
             .kind(FlagKind::Operand),
@@ -68,7 +71,8 @@ pub(super) const DIFF: Command = Command {
          which TCP and UDP routers changed. Does not start the proxy.",
         "By default, <old> and <new> are static configuration files, each loaded as if Ferrovia \
          were started in its directory. With a static configuration from --configFile or flags, \
-         they are files or directories of dynamic configuration.",
+         they are files or directories of dynamic configuration. A file is loaded among the other \
+         files of the configured directory.",
         "Changed middleware, service, entry point and TLS settings that affect a request are also \
          reported. Renaming an object is not a difference.",
     ],
@@ -86,7 +90,7 @@ pub(super) const DIFF: Command = Command {
         &[
             ("0", "No differences"),
             ("1", "Differences were found, or a router changed but no affected request was found"),
-            ("2", "A configuration failed to load"),
+            ("2", "A configuration failed to load, or errors may hide its differences"),
         ],
     )],
     is_operand: Some(is_among_last_two),
@@ -249,7 +253,7 @@ const fn schema(name: &'static str, action: Action, summary: &'static str) -> Co
 fn is_input_file(words: &[String]) -> bool {
     let name = words[0].to_lowercase();
     let has_extension = [".yml", ".yaml", ".toml", ".json"].iter().any(|end| name.ends_with(end));
-    has_extension || name == "-" || Path::new(&words[0]).is_dir()
+    has_extension || name == "-" || Path::new(&words[0]).exists()
 }
 
 fn is_among_last_two(words: &[String]) -> bool {

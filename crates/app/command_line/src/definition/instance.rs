@@ -85,16 +85,20 @@ pub(super) const RELOAD: Command = Command {
     description: &[
         "Reloads the configuration of the local instance that runs with this configuration. \
          Unlike SIGHUP, it waits for the result.",
-        "It also prints the errors in the dynamic configuration, but they do not change its exit \
-         status. A script that must fail on them runs 'ferrovia check' first.",
+        "It also prints the errors in the dynamic configuration, but they change its exit status \
+         only with --strict.",
     ],
-    flags: &[JSON, CONFIG_FILE],
+    flags: &[
+        Flag::boolean("strict", "Exit with status 1 if a dynamic file is rejected, even in part"),
+        JSON,
+        CONFIG_FILE,
+    ],
     static_flags: Some(UnknownFlagPolicy::Warn),
     sections: &[(
         "Exit status",
         &[
             ("0", "The static configuration was applied"),
-            ("1", "A static change was rejected, and its previous settings stay active"),
+            ("1", "A static change was rejected, or with --strict a dynamic file"),
         ],
     )],
     ..Command::DEFAULT

@@ -21,6 +21,8 @@ pub(super) struct ConfigFile {
     path: PathBuf,
     /// The name used in source locations.
     name: Arc<str>,
+    /// `None` for an unsupported extension.
+    format: Option<FileFormat>,
     /// The file's metadata at the last read, if it is reliable enough to detect a later change.
     fingerprint: Option<FileFingerprint>,
     /// The text last read, valid or not. `None` if the file could not be read.
@@ -38,12 +40,19 @@ impl ConfigFile {
         Self {
             path: path.to_owned(),
             name: path.display().to_string().into(),
+            format: FileFormat::from_file_name(&path.to_string_lossy()),
             fingerprint: None,
             text: None,
             has_invalid_bytes: false,
             last_good: None,
             error: None,
         }
+    }
+
+    /// Creates a file that takes its format from another, if its own name has none.
+    pub(super) fn in_place_of(path: &Path, replaced: &Path) -> Self {
+        let file = Self::new(path);
+        Self { format: file.format.or(Self::new(replaced).format), ..file }
     }
 
     /// Creates a file whose last known good content comes from an earlier process.
@@ -167,7 +176,7 @@ impl ConfigFile {
                 .with_hint("to remove its objects, write {} or delete it");
             return Err(diagnostic);
         }
-        let Some(format) = FileFormat::from_file_name(&self.name) else {
+        let Some(format) = self.format else {
             return unusable("unsupported file extension, use toml, yaml, yml or json");
         };
         // An action could turn an invalid byte into valid output, or into another branch.

@@ -35,6 +35,8 @@ pub struct FileProvider {
     root: Root,
     is_watching: bool,
     logs_rendered_templates: bool,
+    /// The files to read instead of those at some paths. `None` leaves a path out.
+    substitutes: BTreeMap<PathBuf, Option<PathBuf>>,
 }
 
 /// The configured files or directory.
@@ -64,13 +66,34 @@ impl FileProvider {
         } else {
             return None;
         };
-        let logs_rendered_templates = settings.debug_log_generated_template;
-        Some(Self { root, is_watching: settings.watch, logs_rendered_templates })
+        Some(Self {
+            root,
+            is_watching: settings.watch,
+            logs_rendered_templates: settings.debug_log_generated_template,
+            substitutes: BTreeMap::new(),
+        })
     }
 
     /// Creates a provider for exactly these files.
     pub fn from_files(paths: Vec<PathBuf>) -> Self {
-        Self { root: Root::Files(paths), is_watching: false, logs_rendered_templates: false }
+        Self {
+            root: Root::Files(paths),
+            is_watching: false,
+            logs_rendered_templates: false,
+            substitutes: BTreeMap::new(),
+        }
+    }
+
+    /// Reads other files as if they were at these paths, which decide their precedence.
+    /// Diagnostics name the other files. `None` leaves a path out.
+    #[must_use]
+    pub fn with_substitutes(self, substitutes: BTreeMap<PathBuf, Option<PathBuf>>) -> Self {
+        Self { substitutes, is_watching: false, ..self }
+    }
+
+    /// Returns the paths of the files that the provider reads now.
+    pub fn files(&self) -> BTreeSet<PathBuf> {
+        self.list().map(|(listing, _)| listing.files).unwrap_or_default()
     }
 
     /// Returns `true` if the provider reads this file.
@@ -89,15 +112,12 @@ impl FileProvider {
         decoded: &[Arc<DecodedConfig>],
     ) -> MergedProviderConfig {
         let decoded: BTreeMap<&str, _> = decoded.iter().map(|it| (&**it.file(), it)).collect();
-        let mut listing = match &self.root {
-            Root::Files(paths) => DirectoryListing::from_files(paths),
-            Root::Directory(path) => list(path).map(|(listing, _)| listing).unwrap_or_default(),
-        };
+        let mut files = self.files();
         if let Root::Directory(root) = &self.root
             && let Ok(whole) = root.canonicalize()
         {
             let below = texts.keys().filter_map(|path| path.strip_prefix(&whole).ok());
-            listing.files.extend(below.map(|path| root.join(path)));
+            files.extend(below.map(|path| root.join(path)));
         }
         let load_file = |path: &PathBuf| {
             let text = if texts.is_empty() { None } else { texts.get(&canonical_path(path)) };
@@ -112,18 +132,15 @@ impl FileProvider {
             let file = known.map(|it| load(ConfigFile::with_last_good(path, Arc::clone(it))));
             // At startup, an emptied file is not an error.
             let file = file.filter(|it| it.content().is_ok());
-            file.unwrap_or_else(|| load(ConfigFile::new(path)))
+            file.unwrap_or_else(|| load(self.open(path)))
         };
-        let files: Vec<ConfigFile> = listing.files.iter().map(load_file).collect();
+        let files: Vec<ConfigFile> = files.iter().map(load_file).collect();
         SourceSet::default().merge(self.name(), deliver(files.iter()))
     }
 
     /// Returns the texts that the provider would decode now, or `None` if one is unavailable.
     pub fn read_texts(&self) -> Option<FileTexts> {
-        let listing = match &self.root {
-            Root::Files(paths) => DirectoryListing::from_files(paths),
-            Root::Directory(path) => list(path).ok()?.0,
-        };
+        let (listing, _) = self.list().ok()?;
         let mut texts = BTreeSet::new();
         for path in &listing.files {
             let text = util::text::decode(&std::fs::read(path).ok()?).text.into_owned();
@@ -134,6 +151,27 @@ impl FileProvider {
             }
         }
         Some(FileTexts(texts))
+    }
+
+    fn list(&self) -> Result<(DirectoryListing, Vec<Diagnostic>), Diagnostic> {
+        let (mut listing, problems) = match &self.root {
+            Root::Files(paths) => (DirectoryListing::from_files(paths), Vec::new()),
+            Root::Directory(path) => list(path)?,
+        };
+        for (path, substitute) in &self.substitutes {
+            match substitute {
+                Some(_) => listing.files.insert(path.clone()),
+                None => listing.files.remove(path),
+            };
+        }
+        Ok((listing, problems))
+    }
+
+    fn open(&self, path: &Path) -> ConfigFile {
+        match self.substitutes.get(path) {
+            Some(Some(substitute)) => ConfigFile::in_place_of(substitute, path),
+            _ => ConfigFile::new(path),
+        }
     }
 
     async fn watch_files(&self, mut context: ProviderContext) {
@@ -170,6 +208,7 @@ impl FileProvider {
 }
 
 /// The rendered texts of all files. Unlike their objects, they take little memory.
+#[derive(PartialEq, Eq)]
 pub struct FileTexts(BTreeSet<String>);
 
 impl FileTexts {
@@ -256,10 +295,7 @@ impl<'a> FileSet<'a> {
     fn scan_and_publish(&mut self, mode: RefreshMode, context: &ProviderContext) {
         // Files that are changed together are read either all before or all after the change.
         let _whole = file_watch::lock_for_read();
-        let listed = match &self.provider.root {
-            Root::Files(paths) => Ok((DirectoryListing::from_files(paths), Vec::new())),
-            Root::Directory(path) => list(path),
-        };
+        let listed = self.provider.list();
         self.watched_entries =
             self.collect_watched_entries(listed.as_ref().ok().map(|(listing, _)| listing));
         match listed {
@@ -294,7 +330,7 @@ impl<'a> FileSet<'a> {
         let mut has_changed = self.files.len() != known;
         for path in &listing.files {
             let is_new = !self.files.contains_key(path);
-            let file = self.files.entry(path.clone()).or_insert_with(|| ConfigFile::new(path));
+            let file = self.files.entry(path.clone()).or_insert_with(|| self.provider.open(path));
             has_changed |= file.refresh(mode, self.provider.logs_rendered_templates) || is_new;
         }
         has_changed
