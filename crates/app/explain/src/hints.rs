@@ -13,6 +13,7 @@ use telemetry::ReasonCode;
 
 use crate::entry_point_checks::Admission;
 use crate::request::ParsedRequest;
+use crate::router_matching::is_for_hostname;
 use crate::{ExplainableConfig, Explanation, RecentlyRemovedRouter, TroubleshootingHint};
 
 /// The inputs for computing hints.
@@ -32,6 +33,7 @@ impl HintContext<'_> {
         hints.extend(self.removed_router_hints());
         if self.has_response_reason(ReasonCode::NoRouterMatched) {
             hints.extend(self.other_listener_hints());
+            hints.extend(self.same_host_hints());
         }
         hints.extend(self.encoded_character_hint());
         hints.extend(self.misdirected_hint());
@@ -136,7 +138,7 @@ impl HintContext<'_> {
         }
     }
 
-    /// Reports routers that match the request with the other scheme or on another entry point.
+    /// Reports routers that match the request with the other scheme, on another entry point, or both.
     fn other_listener_hints(&self) -> Vec<TroubleshootingHint> {
         let takes = |candidate: &ParsedRequest<'_>, settings: &EntryPointSettings| {
             let route =
@@ -160,15 +162,31 @@ impl HintContext<'_> {
         let others =
             self.config.entry_points.iter().filter(|other| other.name != self.entry_point.name);
         let found = others.filter_map(|entry_point| {
-            let name = takes(self.request, entry_point)?;
+            let other_scheme = if other.is_tls { " over TLS" } else { " without TLS" };
+            let (name, scheme) = (takes(self.request, entry_point).zip(Some("")))
+                .or_else(|| takes(&other, entry_point).zip(Some(other_scheme)))?;
             let text = format!(
-                "router {name:?} matches this request on entry point {:?} ({})",
+                "router {name:?} matches this request{scheme} on entry point {:?} ({})",
                 entry_point.name,
                 entry_point.describe_address()
             );
             Some(self.router_hint(&name, text))
         });
         found.take(HINTS_MAX).collect()
+    }
+
+    /// Reports why the routers of the request's hostname do not match, as for a wrong path.
+    fn same_host_hints(&self) -> Vec<TroubleshootingHint> {
+        let arrival = Admission::new(self.config, self.request, self.entry_point);
+        let routers = self.config.snapshot.routers(&arrival.connection);
+        let (Ok(request), Some(routers)) = (&arrival.request, routers) else { return Vec::new() };
+        let view = RequestView::new(request, &arrival.connection);
+        let own = routers.entries().filter(|entry| is_for_hostname(&entry.rule, &view));
+        let hints = own.filter_map(|entry| {
+            let (name, why) = (&*entry.route.name, entry.rule.explain_mismatch(&view)?);
+            Some(self.router_hint(name, format!("router {name:?} has this hostname, but {why}")))
+        });
+        hints.take(HINTS_MAX).collect()
     }
 
     /// Names the option that would allow a denied encoded character.

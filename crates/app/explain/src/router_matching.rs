@@ -5,7 +5,7 @@ use std::sync::Arc;
 use config::decode_dynamic::ConfigObjectKind;
 use exchange::{ClientConnectionInfo, Request};
 use routing::index::{IndexedRouter, Takeover};
-use routing::rule::RequestView;
+use routing::rule::{RequestView, Rule};
 use routing::{Route, RouterIndex};
 
 use crate::{ExplainableConfig, Explanation, RouterStep};
@@ -50,7 +50,7 @@ pub(crate) fn match_and_record<'s>(
             let count = position.map_or(index.len(), |at| at + 1);
             let evaluated: Vec<&IndexedRouter> = index.entries().take(count).collect();
             let limit = ROUTERS_MAX.saturating_sub(explanation.routers.len());
-            let listing = select_relevant_routers(&evaluated, limit, &view);
+            let listing = select_relevant_routers(&evaluated, position, limit, &view);
             explanation.routers_left_out += evaluated.len() - listing.len();
             listing
         }
@@ -77,27 +77,46 @@ pub(crate) fn match_and_record<'s>(
     Some(&router.route)
 }
 
-/// Selects the last router, which may be the match, then those for the request's host, then any
-/// others. Keeps their order.
+/// Returns `true` if a rule takes the request's hostname, and not every other one too.
+pub(crate) fn is_for_hostname(rule: &Rule, view: &RequestView<'_>) -> bool {
+    rule.may_match_request_host(view)
+        && rule.may_match_host(view.host().trim_end_matches('.'))
+        && !rule.may_match_host("unrelated.invalid")
+}
+
+/// Selects the match, then the routers of the request's hostname, then those of any hostname. It
+/// lists the routers of other hostnames only if this one has none. Keeps their order.
 fn select_relevant_routers<'a>(
     evaluated: &[&'a IndexedRouter],
+    matched: Option<usize>,
     limit: usize,
     view: &RequestView<'_>,
 ) -> Vec<&'a IndexedRouter> {
     if evaluated.len() <= limit {
         return evaluated.to_vec();
     }
-    let last = evaluated.len() - 1;
-    let rank = |index: usize| match evaluated[index].rule.may_match_request_host(view) {
-        _ if index == last => 0,
-        true => 1,
-        false => 2,
+    let rank = |(index, IndexedRouter { rule, .. }): (usize, &IndexedRouter)| match () {
+        () if Some(index) == matched => Relevance::Match,
+        () if is_for_hostname(rule, view) => Relevance::SameHost,
+        () if rule.may_match_host(view.host().trim_end_matches('.')) => Relevance::AnyHost,
+        () => Relevance::OtherHost,
     };
-    let mut chosen: Vec<usize> = (0..evaluated.len()).collect();
-    chosen.sort_by_cached_key(|index| rank(*index));
-    chosen.truncate(limit.max(1));
+    let mut ranked = Vec::from_iter(evaluated.iter().copied().enumerate().map(rank).zip(0..));
+    ranked.sort_unstable();
+    if ranked.iter().any(|(rank, _)| *rank == Relevance::SameHost) {
+        ranked.retain(|(rank, _)| *rank != Relevance::OtherHost);
+    }
+    let mut chosen: Vec<usize> = ranked.into_iter().take(limit.max(1)).map(|it| it.1).collect();
     chosen.sort_unstable();
     chosen.into_iter().map(|index| evaluated[index]).collect()
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Relevance {
+    Match,
+    SameHost,
+    AnyHost,
+    OtherHost,
 }
 
 /// Maximum number of routers listed.
