@@ -1,12 +1,15 @@
 //! Local user accounts of the editor: passwords, two-factor authentication and sessions.
 
 mod account;
+mod allowed_hosts;
+mod audit_log;
 mod login_throttle;
 mod password_reset;
 mod passwords;
 mod request_bodies;
 mod sessions;
 mod totp;
+mod user_management;
 mod user_records;
 mod user_store;
 
@@ -23,10 +26,11 @@ use storage::store::DirectoryStore;
 use tokio::runtime::Handle;
 
 use self::account::{Account, Users};
-use self::login_throttle::LoginThrottle;
+use self::audit_log::Actor;
+use self::login_throttle::{LoginThrottle, ThrottleKey};
 pub use self::password_reset::PasswordReset;
 pub(crate) use self::request_bodies::SetupRequest;
-use self::request_bodies::{LoginRequest, PasswordChangeRequest, TotpRequest, UserUpdateRequest};
+use self::request_bodies::{LoginRequest, PasswordChangeRequest, TotpRequest};
 use self::sessions::{Session, SessionCookies};
 pub(crate) use self::user_records::UserDisagreements;
 use self::user_store::{ChangedBy, UserStore};
@@ -108,17 +112,8 @@ impl AccountStore {
 
     pub(crate) fn log_in(&self, request: &EditorRequest) -> Result<NewSession, EditorError> {
         let LoginRequest { name, password, code } = parse_body(request)?;
-        let account = self.verify_password(request, &name, &password)?;
-        if account.factor.is_some() {
-            // A login without a code only learns that one is required.
-            let code =
-                code.filter(|code| !code.is_empty()).ok_or_else(EditorError::invalid_totp_code)?;
-            if !self.update_verified_account(&name, &account, |account| {
-                account.verify_totp(&code, unix_now())
-            })? {
-                return Err(EditorError::invalid_totp_code());
-            }
-        }
+        let account = self.verify_login(request, &name, &password)?;
+        self.verify_code(request, &name, &account, code.as_deref())?;
         self.start_session(request, &name, &account)
     }
 
@@ -143,7 +138,7 @@ impl AccountStore {
     ) -> Result<NewSession, EditorError> {
         let expected = self.ensure_setup_key(api, settings);
         self.login_throttle.run_attempt(
-            &[&request.client_ip.to_string()],
+            &[ThrottleKey::Address(request.client_ip)],
             Instant::now(),
             || {
                 let is_right = expected.is_some_and(|expected| {
@@ -161,7 +156,8 @@ impl AccountStore {
         )?;
         validate_username(&name)?;
         let account = Account::new(hash_password(&password)?, Role::Owner, None);
-        self.store.update(ChangedBy::Owner(std::slice::from_ref(&name)), |users| {
+        let changed_by = ChangedBy::Owner(std::slice::from_ref(&name));
+        self.store.update(changed_by, actor(request, &name), |users| {
             // A concurrent request won the race.
             if self.store.has_users()? {
                 return Err(EditorError::unauthenticated(
@@ -184,7 +180,7 @@ impl AccountStore {
         let PasswordChangeRequest { password, new } = parse_body(request)?;
         let old = self.reauthenticate(request, principal, &password)?;
         let hash = hash_password(&new)?;
-        let account = self.update_verified_account(&principal.name, &old, |account| {
+        let account = self.update_verified_account(request, &principal.name, &old, |account| {
             account.set_password(hash.clone());
             Ok(account.clone())
         })?;
@@ -208,7 +204,7 @@ impl AccountStore {
         let TotpRequest { password, secret, code, remove } = parse_body(request)?;
         let own = self.reauthenticate(request, principal, &password)?;
         let store = |factor: Option<String>, used| {
-            self.update_verified_account(&principal.name, &own, |account| {
+            self.update_verified_account(request, &principal.name, &own, |account| {
                 (account.factor, account.used) = (factor.clone(), used);
                 Ok(())
             })
@@ -229,15 +225,37 @@ impl AccountStore {
         Ok(json!({"factor": true}))
     }
 
+    /// Verifies the TOTP code of a user whose password is verified, if that user has set one up.
+    fn verify_code(
+        &self,
+        request: &EditorRequest,
+        name: &str,
+        verified: &Account,
+        code: Option<&str>,
+    ) -> Result<(), EditorError> {
+        if verified.factor.is_none() {
+            return Ok(());
+        }
+        // A request without a code only learns that one is required.
+        let code =
+            code.filter(|code| !code.is_empty()).ok_or_else(EditorError::invalid_totp_code)?;
+        let verify = |account: &mut Account| account.verify_totp(code, unix_now());
+        match self.update_verified_account(request, name, verified, verify)? {
+            true => Ok(()),
+            false => Err(EditorError::invalid_totp_code()),
+        }
+    }
+
     /// Changes the current state of an account whose password was verified against `verified`.
     /// Verifying takes long enough for an owner to change or replace the account in between.
     fn update_verified_account<T>(
         &self,
+        request: &EditorRequest,
         name: &str,
         verified: &Account,
         change: impl Fn(&mut Account) -> Result<T, EditorError>,
     ) -> Result<T, EditorError> {
-        self.store.update(ChangedBy::User(name), |users| {
+        self.store.update(ChangedBy::User(name), actor(request, name), |users| {
             let account =
                 users.get_mut(name).filter(|account| account.password == verified.password);
             change(account.ok_or_else(|| {
@@ -251,56 +269,9 @@ impl AccountStore {
         Ok(self.users()?.iter().map(|(name, account)| account.to_json(name)).collect())
     }
 
-    /// Adds, changes or removes a user.
-    pub(crate) fn update_user(
-        &self,
-        request: &EditorRequest,
-        owner: &Principal,
-    ) -> Result<Value, EditorError> {
-        let UserUpdateRequest { name, password, role, hosts, remove, create, current_password } =
-            parse_body(request)?;
-        validate_username(&name)?;
-        if hosts.as_ref().is_some_and(|hosts| hosts.as_ref().is_some_and(Vec::is_empty)) {
-            return Err(EditorError::bad_request(
-                "hosts must not be empty: use null to allow all hosts",
-            ));
-        }
-        let is_confirmed = match current_password {
-            _ if owner.auth_method == AuthMethod::Token => true,
-            Some(own) => self.confirm_password(request, owner, &own).map(|()| true)?,
-            None => false,
-        };
-        let password = password.as_deref().map(hash_password).transpose()?;
-        self.update_as_owner(request, owner, std::slice::from_ref(&name), |users| {
-            if create && users.contains_key(&name) {
-                return Err(EditorError::bad_request(format!("user {name:?} already exists")));
-            }
-            if remove {
-                users
-                    .remove(&name)
-                    .ok_or_else(|| EditorError::bad_request(format!("unknown user {name:?}")))?;
-            } else if let Some(account) = users.get_mut(&name) {
-                let is_promotion = role == Some(Role::Owner) && account.role != Role::Owner;
-                account.unconfirmed |= is_promotion && !is_confirmed;
-                account.role = role.unwrap_or(account.role);
-                if let Some(hosts) = hosts.clone() {
-                    account.hosts = hosts;
-                }
-                if let Some(password) = password.clone() {
-                    account.set_password(password);
-                    account.unconfirmed = !is_confirmed;
-                }
-            } else {
-                let password = password
-                    .clone()
-                    .ok_or_else(|| EditorError::bad_request("a new user requires a password"))?;
-                let mut account =
-                    Account::new(password, role.unwrap_or(Role::Viewer), hosts.clone().flatten());
-                account.unconfirmed = !is_confirmed;
-                users.insert(name.clone(), account);
-            }
-            Ok(())
-        })
+    /// Lists the latest changes to accounts.
+    pub(crate) fn list_changes(&self) -> Result<Value, EditorError> {
+        self.store.audit_log.list()
     }
 
     /// Gives all nodes the accounts that these users have on one node.
@@ -370,7 +341,7 @@ impl AccountStore {
         names: &[String],
         change: impl Fn(&mut Users) -> Result<(), EditorError>,
     ) -> Result<Value, EditorError> {
-        self.store.update(ChangedBy::Owner(names), |users| {
+        self.store.update(ChangedBy::Owner(names), actor(request, &owner.name), |users| {
             // The caller may have been demoted or removed while the password was hashed.
             if owner.auth_method == AuthMethod::Password {
                 let current = find_principal(&self.sessions.valid_sessions(request), users);
@@ -409,6 +380,10 @@ impl AccountStore {
     fn users(&self) -> Result<Users, EditorError> {
         self.store.users()
     }
+}
+
+fn actor<'a>(request: &EditorRequest, name: &'a str) -> Actor<'a> {
+    Actor { name, client_ip: Some(request.client_ip) }
 }
 
 /// Returns the user of the first session that is valid for its account.

@@ -23,6 +23,16 @@ pub enum Role {
     Owner,
 }
 
+impl Role {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Editor => "editor",
+            Self::Owner => "owner",
+        }
+    }
+}
+
 /// Authentication method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -53,9 +63,16 @@ impl Principal {
         match self.role >= role {
             true => Ok(()),
             false => Err(EditorError::forbidden(format!(
-                "{:?} does not have permission for this action",
-                self.name
+                "{:?} does not have permission for this action: it needs the role {}",
+                self.name,
+                role.as_str()
             ))),
         }
+    }
+
+    /// Returns the end of a refusal, which tells a limited editor what is allowed.
+    pub fn allowed_hosts_note(&self) -> String {
+        let note = |hosts: &Vec<String>| format!("; your allowed hosts are {}", hosts.join(", "));
+        self.hosts.as_ref().filter(|hosts| !hosts.is_empty()).map(note).unwrap_or_default()
     }
 }

@@ -113,6 +113,10 @@ impl Editor {
         let names: BTreeSet<String> = loaded_files(&state)
             .filter_map(|source| config_dir.relative_name(source.path))
             .collect();
+        if let Some(earlier) = earlier {
+            // It logs its errors.
+            let _ = self.record_created_and_deleted(&config_dir, earlier, &names, settings);
+        }
         for name in &names {
             let Ok(place) = config_dir.resolve_file(name) else { continue };
             if let Err(refused) = self.record_external_change(place, settings) {
@@ -128,6 +132,46 @@ impl Editor {
             let _ = self.history.drop_deleted_texts(&names, settings.history);
         }
         Some(names)
+    }
+
+    /// Records the files that have appeared or disappeared as one change, because a deployment may
+    /// bring hundreds. Must run before the snapshots are updated.
+    fn record_created_and_deleted(
+        &self,
+        config_dir: &ConfigDir,
+        earlier: &BTreeSet<String>,
+        names: &BTreeSet<String>,
+        settings: &config::static_config::Editor,
+    ) -> Result<(), super::EditorError> {
+        let mut changes = Vec::new();
+        for name in earlier.symmetric_difference(names) {
+            let Ok(target) = config_dir.resolve_file(name) else { continue };
+            let Ok(Ok(text)) = target.read().map(String::from_utf8) else { continue };
+            let seen = self.history.load_snapshot(name)?;
+            let (event, old) = match (seen, target.path.exists()) {
+                // The editor updates the snapshot of a file that it creates or deletes.
+                (Some((hash, old)), false) if hash != sha256_hex(b"") => ("deleted", old),
+                (None, true) => ("created", None),
+                // One that returns with other contents is recorded as changed.
+                (Some((_, old)), true)
+                    if old.as_ref() == Some(&text) && self.history.was_deleted(name) =>
+                {
+                    ("created", None)
+                }
+                _ => continue,
+            };
+            tracing::info!(file = name, "file {event} outside of the editor");
+            let old_content = old.unwrap_or_default().into_bytes();
+            changes.push((event, FileReplacement { target, old_content, new_content: text }));
+        }
+        let events = BTreeSet::from_iter(changes.iter().map(|(event, _)| *event));
+        if events.is_empty() {
+            return Ok(());
+        }
+        let summary = format!("{} outside of the editor", Vec::from_iter(events).join(" and "));
+        let changes = Vec::from_iter(changes.into_iter().map(|(_, change)| change));
+        let entry = self.history.new_entry(summary, &changes, &self.current_state())?;
+        self.history.add(&entry, settings.history)
     }
 
     fn record_external_change(
@@ -154,6 +198,7 @@ impl Editor {
         self.history.save_snapshot(&target.name, &current_hash, &new_content)?;
         // There is no earlier version to compare with the first time a file is seen.
         let Some((_, Some(before))) = seen else { return Ok(()) };
+        tracing::info!(file = target.name, "file changed outside of the editor");
         let change = FileReplacement { target, old_content: before.into_bytes(), new_content };
         let summary = "changed outside of the editor".to_owned();
         let mut entry = self.history.new_entry(summary, &[change], &self.current_state())?;

@@ -383,6 +383,19 @@ pub(crate) fn scope_error(action: &str) -> EditorError {
     EditorError::forbidden(format!("an editor limited to some hosts may not {action}"))
 }
 
+/// Adds the caller's allowed hosts to a refusal.
+pub(crate) fn name_hosts(
+    mut error: EditorError,
+    caller: impl FnOnce() -> Option<Principal>,
+) -> EditorError {
+    if error.reason == "role"
+        && let Some(caller) = caller()
+    {
+        error.message += &caller.allowed_hosts_note();
+    }
+    error
+}
+
 const HTTP_ONLY_MESSAGE: &str = "change anything but single HTTP routers, services and middlewares";
 const FAN_OUT_MAX: u64 = 200;
 /// Bounds the size of a history entry.

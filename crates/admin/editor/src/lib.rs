@@ -10,6 +10,7 @@
 //!   to each node's files, `cluster/progress.rs` waits for the other nodes
 //! - Changes by hand in a cluster: `cluster/agreement.rs`, `cluster/restored_files.rs`
 //! - Merging users: `accounts/user_records.rs`, `accounts/account.rs`; first run: `first_run.rs`
+//! - Managing users: `accounts/user_management.rs`, `accounts/audit_log.rs`
 //! - The Settings page and the backup download: `settings_handlers.rs`
 //! - Undoing: `undo.rs`; `ferrovia history`: `history_command.rs`
 //! - The site form: `site_form.rs`, `upstream_certificate.rs`
@@ -213,8 +214,10 @@ impl Editor {
     }
 
     fn handle_request(self: &Arc<Self>, request: &EditorRequest) -> ApiResponse {
-        let response =
-            self.run_if_enabled(request, |api, settings| self.dispatch(request, api, settings));
+        let response = self.run_if_enabled(request, |api, settings| {
+            let caller = || Principal::authenticate(request, api, settings, &self.accounts).ok();
+            self.dispatch(request, api, settings).map_err(|it| host_scope::name_hosts(it, caller))
+        });
         response.unwrap_or_else(|rejection| rejection)
     }
 
@@ -274,6 +277,9 @@ impl Editor {
             ("GET", ["users"]) => {
                 principal_with_role(Role::Owner)?;
                 self.accounts.list_users()?
+            }
+            ("GET", ["user-changes"]) => {
+                principal_with_role(Role::Owner).and_then(|_| self.accounts.list_changes())?
             }
             ("POST", ["users"]) => {
                 self.accounts.update_user(request, &principal_with_role(Role::Owner)?)?

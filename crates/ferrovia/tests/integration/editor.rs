@@ -1,6 +1,6 @@
 //! The editor API: file changes, authorization and undo.
 
-mod accounts;
+pub(crate) mod accounts;
 mod actions;
 mod backup;
 mod build_cost_limits;
@@ -25,6 +25,7 @@ mod secrets;
 mod settings;
 mod site_paths;
 mod site_staging;
+mod user_management;
 
 use std::fs;
 use std::io::Read;

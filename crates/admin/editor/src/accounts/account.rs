@@ -72,6 +72,10 @@ impl Account {
         self.lockout = Lockout::default();
     }
 
+    pub(super) fn remove_totp(&mut self) {
+        (self.factor, self.used, self.lockout) = (None, 0, Lockout::default());
+    }
+
     /// Verifies a TOTP code and records the result. Each code is accepted once.
     pub(super) fn verify_totp(&mut self, code: &str, now: u64) -> Result<bool, EditorError> {
         let Some(secret) = &self.factor else { return Ok(true) };
@@ -98,8 +102,13 @@ impl Account {
 
     /// Returns the account as the API shows it.
     pub(super) fn to_json(&self, name: &str) -> Value {
-        let Self { role, hosts, factor, .. } = self;
-        json!({"name": name, "role": role, "hosts": hosts, "factor": factor.is_some()})
+        let Self { role, hosts, factor, unconfirmed, .. } = self;
+        let mut view =
+            json!({"name": name, "role": role, "hosts": hosts, "factor": factor.is_some()});
+        if *unconfirmed && *role == Role::Owner {
+            view["unconfirmed"] = true.into();
+        }
+        view
     }
 
     /// Returns the fields that decide who logs in, and with which permissions.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use storage::store::DirectoryStore;
 use tokio::runtime::Handle;
 
+use super::audit_log::Actor;
 use super::user_store::ChangedBy;
 use super::{AccountStore, hash_password};
 use crate::Editor;
@@ -49,14 +50,15 @@ impl PasswordReset {
     fn update(&self, accounts: &AccountStore) -> Result<String, EditorError> {
         let (name, hash) = (&self.name, hash_password(&self.password)?);
         let changed_by = ChangedBy::Owner(std::slice::from_ref(name));
-        let has_two_factor = accounts.store.update(changed_by, |users| {
+        let actor = Actor { name: "command line", client_ip: None };
+        let has_two_factor = accounts.store.update(changed_by, actor, |users| {
             let known = Vec::from_iter(users.keys().map(String::as_str)).join(", ");
             let unknown = || format!("unknown user {name:?}; the users are: {known}");
             let account = users.get_mut(name).ok_or_else(|| EditorError::bad_request(unknown()))?;
             account.set_password(hash.clone());
             account.unconfirmed = false;
             if self.disables_two_factor {
-                (account.factor, account.used) = (None, 0);
+                account.remove_totp();
             }
             Ok(account.factor.is_some())
         })?;

@@ -5,6 +5,7 @@ use std::time::Instant;
 use auth::random_id;
 
 use super::account::Account;
+use super::login_throttle::ThrottleKey;
 use super::{AccountStore, BCRYPT_COST, PASSWORD_BYTES_MAX};
 use crate::api_request::EditorRequest;
 use crate::authorization::{AuthMethod, Principal};
@@ -18,11 +19,22 @@ impl AccountStore {
         principal: &Principal,
         password: &str,
     ) -> Result<(), EditorError> {
-        match self.reauthenticate(request, principal, password)?.unconfirmed {
-            false => Ok(()),
+        self.confirmed_account(request, principal, password).map(drop)
+    }
+
+    /// Like [`Self::reauthenticate`], but denies an account that a stolen session may have made.
+    pub(super) fn confirmed_account(
+        &self,
+        request: &EditorRequest,
+        principal: &Principal,
+        password: &str,
+    ) -> Result<Account, EditorError> {
+        let account = self.reauthenticate(request, principal, password)?;
+        match account.unconfirmed {
+            false => Ok(account),
             true => Err(EditorError::forbidden(
-                "no owner has confirmed this account: ask another owner to set your password \
-                 while entering their own, or run `ferrovia reset-password`",
+                "no owner has confirmed this account: ask another owner to edit it while entering \
+                 their own password, or run `ferrovia reset-password`",
             )),
         }
     }
@@ -37,18 +49,28 @@ impl AccountStore {
         if principal.auth_method != AuthMethod::Password {
             return Err(EditorError::forbidden("this user has no local account"));
         }
-        self.verify_password(request, &principal.name, password)
+        self.verify_password(request, &principal.name, password, "your current password is wrong")
     }
 
-    pub(super) fn verify_password(
+    pub(super) fn verify_login(
         &self,
         request: &EditorRequest,
         name: &str,
         password: &str,
     ) -> Result<Account, EditorError> {
+        self.verify_password(request, name, password, "invalid username or password")
+    }
+
+    fn verify_password(
+        &self,
+        request: &EditorRequest,
+        name: &str,
+        password: &str,
+        error_message: &str,
+    ) -> Result<Account, EditorError> {
         let account = self.users()?.get(name).cloned();
         self.login_throttle.run_attempt(
-            &[name, &request.client_ip.to_string()],
+            &[ThrottleKey::Name(name), ThrottleKey::Address(request.client_ip)],
             Instant::now(),
             || {
                 // Verify against a decoy for unknown users, so that timing does not reveal which
@@ -59,7 +81,7 @@ impl AccountStore {
                     && bcrypt::verify(password, hash).unwrap_or(false);
                 account
                     .filter(|_| is_right)
-                    .ok_or_else(|| EditorError::unauthenticated("invalid username or password"))
+                    .ok_or_else(|| EditorError::unauthenticated(error_message))
             },
         )
     }

@@ -57,6 +57,15 @@ pub(super) struct UserUpdateRequest {
     /// Fails if the user exists, instead of updating it.
     #[serde(default)]
     pub(super) create: bool,
+    /// Fails if the user does not exist, instead of adding it.
+    #[serde(default)]
+    pub(super) update: bool,
+    /// Disables the user's two-factor authentication. It needs `currentPassword` and `code`.
+    #[serde(default, rename = "removeFactor")]
+    pub(super) remove_factor: bool,
+    /// The caller's TOTP code, if the caller has two-factor authentication.
+    #[serde(default)]
+    pub(super) code: Option<String>,
     /// `null` removes the restriction.
     #[serde(default, deserialize_with = "deserialize_nullable")]
     pub(super) hosts: Option<Option<Vec<String>>>,

@@ -12,6 +12,7 @@ use storage::store::{DirectoryStore, Store, WriteCondition};
 use tokio::runtime::Handle;
 
 use super::account::{Account, Revisions, Users};
+use super::audit_log::{Actor, AuditLog};
 use super::storage_error;
 use super::user_records::{NamedAccount, UserRecords, imported_key, shared_key};
 use crate::error::{Durability, EditorError};
@@ -25,6 +26,7 @@ pub(super) struct UserStore {
     is_imported: AtomicBool,
     /// Serializes updates.
     update_lock: Mutex<()>,
+    pub(super) audit_log: AuditLog,
 }
 
 /// Who changes which users.
@@ -43,6 +45,7 @@ impl UserStore {
         runtime: Handle,
     ) -> Self {
         Self {
+            audit_log: AuditLog::new(local.clone(), shared.clone(), runtime.clone()),
             local,
             shared,
             runtime,
@@ -76,20 +79,25 @@ impl UserStore {
         }
     }
 
-    /// Changes users. `change` runs again if another node has changed them meanwhile.
+    /// Changes users, and records that. `change` runs again if another node has changed them meanwhile.
     pub(super) fn update<T>(
         &self,
         changed_by: ChangedBy<'_>,
+        actor: Actor<'_>,
         change: impl Fn(&mut Users) -> Result<T, EditorError>,
     ) -> Result<T, EditorError> {
         let _one = self.update_lock.lock().unwrap_or_else(PoisonError::into_inner);
         for _ in 0..ATTEMPTS_MAX {
             let (Some(shared), Some((records, node))) = (&self.shared, self.records()?) else {
-                let mut users = self.users()?;
+                let old = self.users()?;
+                let mut users = old.clone();
                 let result = change(&mut users)?;
-                return self.put_local(USERS_KEY, json!(users)).map(|()| result);
+                self.put_local(USERS_KEY, json!(users))?;
+                self.audit_log.record(actor, &old, &users);
+                return Ok(result);
             };
-            let mut users = records.users_on_node(node);
+            let old = records.users_on_node(node);
+            let mut users = old.clone();
             let result = change(&mut users)?;
             let plans = match changed_by {
                 ChangedBy::User(name) => vec![plan_user_writes(&records, node, name, &users)],
@@ -97,8 +105,9 @@ impl UserStore {
                     names.iter().map(|name| plan_owner_writes(&records, name, &users)).collect()
                 }
             };
-            if self.runtime.block_on(write_all(shared, plans))? {
-                return Ok(result);
+            if let Some(durability) = self.runtime.block_on(write_all(shared, plans))? {
+                self.audit_log.record(actor, &old, &users);
+                return durability.into_result().map(|()| result);
             }
         }
         Err(EditorError::internal("another node keeps changing this user: try again"))
@@ -188,19 +197,19 @@ impl PlannedWrite {
     }
 }
 
-/// Writes each user's records in order. Returns `false` if another node has changed one.
+/// Writes each user's records in order. Returns `None` if another node has changed one.
 async fn write_all(
     store: &ReplicatedStore,
     plans: Vec<Vec<PlannedWrite>>,
-) -> Result<bool, EditorError> {
+) -> Result<Option<Durability>, EditorError> {
     let mut durability = Durability::default();
     for write in plans.into_iter().flatten() {
         match write.start(store).await {
-            Err(WriteError::Declined(_)) => return Ok(false),
+            Err(WriteError::Declined(_)) => return Ok(None),
             written => durability.defer_not_durable(written.map(drop).map_err(Into::into))?,
         }
     }
-    durability.into_result().map(|()| true)
+    Ok(Some(durability))
 }
 
 /// Updates the records that have the account that this node uses.

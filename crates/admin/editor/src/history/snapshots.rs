@@ -42,6 +42,13 @@ impl EditHistory {
         Ok(seen.map(|seen| (seen.hash, seen.text)))
     }
 
+    /// Returns `true` if a file was found deleted, and the editor has not written it since.
+    pub(crate) fn was_deleted(&self, file: &str) -> bool {
+        let object = self.runtime.block_on(self.store.get(&snapshot_key(file))).ok().flatten();
+        let seen = object.and_then(|it| serde_json::from_value::<FileSnapshot>(it.value).ok());
+        seen.is_some_and(|seen| seen.deleted_at.is_some())
+    }
+
     pub(crate) fn save_snapshot(
         &self,
         file: &str,

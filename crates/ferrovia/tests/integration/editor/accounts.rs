@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 
 use super::{SHOP, Stage, TOKEN, send};
 
-const PASSWORD: &str = "first password";
-pub(super) const TOTP_SECRET: &str = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
+pub(super) const PASSWORD: &str = "first password";
+pub(crate) const TOTP_SECRET: &str = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
 
-fn start() -> Stage {
+pub(super) fn start() -> Stage {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     manage(&stage, json!({"name": "ann", "password": PASSWORD, "role": "owner"}));
     stage
 }
 
 #[track_caller]
-fn manage(stage: &Stage, user: Value) {
+pub(super) fn manage(stage: &Stage, user: Value) {
     let (status, answer) = stage.call("POST users", TOKEN, &user);
     assert_eq!(status, 200, "{answer}");
 }
@@ -83,7 +83,7 @@ fn a_concurrent_call_of_the_demoted_user_does_not_undo_the_demotion() {
 }
 
 /// The TOTP code of the secret in RFC 6238, some time steps from now.
-pub(super) fn code(steps_ahead: u64) -> String {
+pub(crate) fn code(steps_ahead: u64) -> String {
     let step = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs() / 30;
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, b"12345678901234567890");
     let tag = hmac::sign(&key, &(step + steps_ahead).to_be_bytes());
