@@ -2,6 +2,7 @@
 // Shows the current user in the navigation, with a button to log out.
 
 import { h, put } from "./dom.js";
+import { watchPermissions } from "./permissions.js";
 import { session } from "./session.js";
 
 /** Spares the browsers of anonymous readers a denied request on every load. */
@@ -29,8 +30,9 @@ export function showAccount(place) {
   });
 }
 
-/** Looks up the user who last logged in with this browser. */
+/** Looks up the user who last logged in with this browser, and what the user may do. */
 export async function restoreAccount() {
+  watchPermissions();
   if (storage()?.getItem(STORAGE_KEY)) await (await loadCalls()).me(undefined).catch(() => {});
 }
 

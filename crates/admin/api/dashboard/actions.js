@@ -6,6 +6,7 @@ import { confirmDialog } from "./confirm-dialog.js";
 import { h, put } from "./dom.js";
 import { several } from "./format.js";
 import { mark, page, prose } from "./parts.js";
+import { actionAttribute } from "./permissions.js";
 import { setToken, tokenHeaders } from "./session.js";
 
 /**
@@ -14,6 +15,7 @@ import { setToken, tokenHeaders } from "./session.js";
  * @property {string} subject What the action applies to.
  * @property {string | null} warning The consequence to confirm, or `null` to act at once.
  * @property {string[]} path
+ * @property {string[]} [domains] Those of the certificate that it concerns.
  * @property {object | ((form: HTMLFormElement) => object)} body
  * @property {() => unknown} [fields] Renders the inputs that `body` reads.
  * @property {(response: any) => string} success
@@ -39,6 +41,7 @@ export const renewButton = ({ resolver, domains, nextTry }, label) =>
     subject: `the certificate for ${domains[0]}`,
     warning: nextTry ? null : "Ferrovia orders a new one now. This counts toward the CA's rate limit.",
     path: ["certificates", "renew"],
+    domains,
     body: { resolver, domains },
     success: () => `Ordering a certificate for ${domains[0]}.`,
   });
@@ -105,7 +108,8 @@ export function button(action) {
   };
   const name = `${action.label} ${action.subject}`;
   const attributes = { type: "button", class: "button action", "aria-label": name, click };
-  const node = h("button", attributes, action.label);
+  const target = actionAttribute(action.path, action.domains);
+  const node = h("button", { ...attributes, ...target }, action.label);
   return node;
 }
 

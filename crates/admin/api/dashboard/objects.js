@@ -2,7 +2,7 @@
 
 import { list } from "./api.js";
 import { h, renew } from "./dom.js";
-import { count } from "./format.js";
+import { count, qualify } from "./format.js";
 import { finding, link, mark, summary } from "./parts.js";
 
 const USERS_MAX = 50;
@@ -31,6 +31,13 @@ export function settings(item) {
   const [kind, options] = Object.entries(written(item))[0] ?? [item.type ?? "", {}];
   return [kind, summary(options), options];
 }
+
+/** Links to the members of a chain, or `null` for another middleware. */
+export const chainMembers = ({ name, chain }, protocol) =>
+  chain?.middlewares?.map((member, index) => [
+    index ? ", " : null,
+    link("middlewares", qualify(member, name), protocol),
+  ]) ?? null;
 
 /** The routers that lead to an object. */
 export function users({ usedBy = [], usedByCount = usedBy.length }, protocol) {

@@ -65,6 +65,7 @@ export function prepare(dialog) {
   let pause = null;
   let control = new AbortController();
   const ask = async () => {
+    clearTimeout(pause);
     control.abort();
     control = new AbortController();
     const { signal } = control;
@@ -88,9 +89,18 @@ export function prepare(dialog) {
     }
   };
   input.addEventListener("input", () => {
+    control.abort();
     clearTimeout(pause);
     pause = setTimeout(ask, PAUSE_MS);
   });
+
+  // What is shown may still be the result of an earlier text.
+  const openFirst = async () => {
+    const asked = ask();
+    const { signal } = control;
+    await asked;
+    if (!signal.aborted && dialog.open) results.querySelector("a")?.click();
+  };
 
   // Arrows go through what was found; Enter in the field opens the first.
   dialog.addEventListener("keydown", (event) => {
@@ -98,7 +108,7 @@ export function prepare(dialog) {
     const at = links.indexOf(document.activeElement);
     if (event.key === "ArrowDown") (links[at + 1] ?? links[0])?.focus();
     else if (event.key === "ArrowUp") (at > 0 ? links[at - 1] : input).focus();
-    else if (event.key === "Enter" && document.activeElement === input) links[0]?.click();
+    else if (event.key === "Enter" && document.activeElement === input) openFirst();
     else return;
     event.preventDefault();
   });

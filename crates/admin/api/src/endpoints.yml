@@ -14,6 +14,9 @@ endpoints:
   GET /api/openapi.json:
     summary: Get this document
     json: Object
+  GET /api/permissions:
+    summary: Get the caller's role, and what a limited editor may act on
+    json: PermissionsView
   GET /api/overview:
     summary: Count objects and list providers
     json: OverviewView
@@ -368,6 +371,9 @@ endpoints:
     summary: Add, change or remove a user (owners only)
     body: UserUpdateRequest
     json: Vec<EditorUser>
+  GET /api/edit/user-changes:
+    summary: List the latest changes to accounts, newest first (owners only)
+    json: Vec<UserChange>
   GET /api/edit/acme-contact:
     summary: Get the contact address for CAs (owners only)
     json: AcmeContact
@@ -534,7 +540,8 @@ types:
     node?: String
   TwoFactorState: {factor: bool}
   TwoFactorSecret: {secret: String, uri: String}
-  EditorUser: {name: String, role: editor::Role, hosts: Option<Vec<String>>, factor: bool}
+  EditorUser: {name: String, role: editor::Role, hosts: Option<Vec<String>>, factor: bool, unconfirmed?: bool}
+  UserChange: {time: String, who: String, from: Option<String>, user: String, change: String}
   AcmeContact: {email: Option<String>}
   SettingsSection:
     kinds: [settings::EntryKind]

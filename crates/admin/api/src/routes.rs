@@ -25,6 +25,8 @@ pub(crate) enum ApiRoute<'a> {
     Events,
     Journal,
     Search,
+    /// What the caller may change.
+    Permissions,
     EntryPoints,
     EntryPoint(Cow<'a, str>),
     Objects(ConfigSection),
@@ -151,6 +153,7 @@ impl<'a> ApiRoute<'a> {
             ["events"] => Self::Events,
             ["journal"] => Self::Journal,
             ["search"] => Self::Search,
+            ["permissions"] => Self::Permissions,
             ["entrypoints"] => Self::EntryPoints,
             ["entrypoints", name] => Self::EntryPoint(decode_name(name)?),
             ["certificates"] => Self::Certificates,

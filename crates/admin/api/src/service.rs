@@ -8,6 +8,7 @@ mod local_ca;
 mod node_reporter;
 mod notifications;
 mod object_reads;
+mod permissions;
 mod read_access;
 mod responses;
 mod server_reads;
@@ -212,6 +213,7 @@ impl ApiService {
             _ if covers_cluster(&route, request.query()) => {
                 self.read_cluster(exchange, &route).await.unwrap_or_else(|error| error).into()
             }
+            ApiRoute::Permissions => self.get_permissions(exchange).await.into(),
             ApiRoute::LocalRoots => self.list_local_roots().await.into(),
             ApiRoute::LocalRoot(name) => self.export_local_root(name.into_owned()).await.into(),
             ApiRoute::Machines(name) => {
@@ -387,7 +389,9 @@ impl StateHandlers {
             | ApiRoute::SiteDismissal(_)
             | ApiRoute::NotificationTest(_)
             | ApiRoute::Node(_) => ApiResponse::empty(StatusCode::METHOD_NOT_ALLOWED),
-            ApiRoute::Explain | ApiRoute::Events | ApiRoute::Nodes => ApiResponse::not_found(),
+            ApiRoute::Explain | ApiRoute::Events | ApiRoute::Nodes | ApiRoute::Permissions => {
+                ApiResponse::not_found()
+            }
         }
     }
 

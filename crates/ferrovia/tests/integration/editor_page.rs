@@ -3,6 +3,7 @@
 mod access_changes;
 mod accounts_and_files;
 mod machine_drain;
+mod navigation;
 mod notifications;
 mod recorded_sites;
 mod settings;
@@ -13,6 +14,7 @@ mod site_routing;
 mod site_staging;
 mod sites;
 mod stale_pages;
+mod users;
 mod waf_allow;
 
 use std::fs;

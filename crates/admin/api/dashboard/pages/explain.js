@@ -136,11 +136,14 @@ export function show({ main, query, signal }) {
     try {
       put(answer, tell(await post(["explain"], wish, signal)));
     } catch (problem) {
-      if (!signal.aborted) put(answer, failure(problem));
+      if (!signal.aborted) put(answer, problem.status === 400 ? invalid(problem) : failure(problem));
     }
     answer.removeAttribute("aria-busy");
   }
 }
+
+const invalid = ({ message }) =>
+  h("div", { class: "nothing" }, mark("error", "Invalid request"), h("p", {}, message));
 
 /** The whole answer: the sentence, what would help, and the way as far as it goes. */
 function tell(explanation) {

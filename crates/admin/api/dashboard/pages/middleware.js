@@ -14,6 +14,9 @@ export function show({ main, segments: [protocol, , id], query, signal }) {
   const found = h("ul", { class: "findings" });
   const written = h("div", { "aria-busy": "true" });
   const users = h("p");
+  const members = h("p");
+  const chain = section("Members", {}, members);
+  chain.hidden = true;
   const held = h("p");
   const cache = section("Cache", { more: purgeButton(id) }, held);
   cache.hidden = true;
@@ -31,6 +34,7 @@ export function show({ main, segments: [protocol, , id], query, signal }) {
     cache,
     firewall,
     browsers,
+    chain,
     section("Options", {}, written),
     section("Used by", {}, users),
   );
@@ -45,6 +49,8 @@ export function show({ main, segments: [protocol, , id], query, signal }) {
       await objects.showFindings(found, protocol, "middleware", middleware, signal);
       written.removeAttribute("aria-busy");
       renew(written, { [kind]: value }, () => options({ [kind]: value }));
+      chain.hidden = !middleware.chain;
+      renew(members, middleware.chain ?? null, () => objects.chainMembers(middleware, protocol));
       cache.hidden = !middleware.cache;
       if (middleware.cache) write(held, told(middleware.cache));
       firewall.hidden = !middleware.firewall;

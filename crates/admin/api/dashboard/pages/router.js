@@ -2,6 +2,7 @@
 
 import { get, keep, list, Problem } from "../api.js";
 import { h, put, renew } from "../dom.js";
+import { exampleRequest } from "../example-url.js";
 import { qualify, rate, several } from "../format.js";
 import { line } from "../line.js";
 import * as objects from "../objects.js";
@@ -21,6 +22,7 @@ import {
 import { trafficCharts } from "../traffic-charts.js";
 import { follow } from "../series.js";
 import { statusBanner, withHealth } from "../status.js";
+import { siteStation, sitesOf } from "./router-site.js";
 
 /** Services lead to services; no sane tree is deeper or wider. */
 const DEPTH_MAX = 6;
@@ -50,9 +52,14 @@ export function show({ main, segments: [protocol, , id], signal }) {
       const [router] = await withHealth(protocol, "routers", [plain], signal);
       renew(banner, { ...router.health, time: null }, () => statusBanner(router));
       await objects.showFindings(findings, protocol, "router", router, signal);
-      renew(marks, router, () => [objectMark(router), isHttp ? explainer(router) : null]);
+      const sites = isHttp ? await sitesOf(id, signal) : [];
+      renew(marks, [router, sites[0]?.url], () => [
+        objectMark(router),
+        isHttp ? explainer(router, sites) : null,
+      ]);
       const stations = await stationsOf(protocol, id, router, signal);
-      const next = line(stations, "Request flow");
+      const hasTls = Boolean(router.tls || router.parentRefs?.length);
+      const next = line([...sites.map((site) => siteStation(site, hasTls)), ...stations], "Request flow");
       way.removeAttribute("aria-busy");
       busy.hidden = !isHttp;
       if (way.firstElementChild?.outerHTML !== next.outerHTML) put(way, next);
@@ -69,11 +76,13 @@ export function show({ main, segments: [protocol, , id], signal }) {
 }
 
 /** Leads to the explanation of a request that the router may take, as far as its rule tells one. */
-function explainer({ rule = "", tls }) {
-  const host = /(?<!!)Host\(`([^`]+)`\)/.exec(rule)?.[1];
-  const path = /(?<!!)Path(?:Prefix)?\(`([^`]+)`\)/.exec(rule)?.[1] ?? "/";
-  const url = `${tls ? "https" : "http"}://${host ?? "localhost"}${path}`;
-  return h("a", { class: "button", href: page(["explain"], { url }) }, "Explain a request");
+function explainer({ rule = "", tls, using, parentRefs }, [site]) {
+  const { host = site?.hostname.replace("*", "example") ?? "localhost", path } = exampleRequest(rule);
+  // A child router has the scheme and entry points of its parent.
+  const isTls = parentRefs?.length ? site?.certificate : tls;
+  const url = `${isTls ? "https" : "http"}://${host}${path}`;
+  const href = page(["explain"], { url, entryPoint: using?.length === 1 ? using[0] : null });
+  return h("a", { class: "button", href }, "Explain a request");
 }
 
 async function stationsOf(protocol, id, router, signal) {
@@ -166,12 +175,13 @@ async function middleware(protocol, id, signal) {
       details: [mark("error", "does not exist")],
     };
   const [kind, text] = objects.settings(found);
+  const members = objects.chainMembers(found, protocol);
   return {
     kind,
     tone: found.status === "disabled" ? "error" : "main",
     title: link("middlewares", id, protocol),
     details: [
-      text ? h("span", { class: "muted" }, text) : null,
+      members ?? (text ? h("span", { class: "muted" }, text) : null),
       ...errorMark(found),
     ],
   };

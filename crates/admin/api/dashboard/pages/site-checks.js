@@ -5,6 +5,7 @@ import { act } from "../actions.js";
 import { get, keep } from "../api.js";
 import { h, put, renew, write } from "../dom.js";
 import { mark } from "../parts.js";
+import { actionAttribute } from "../permissions.js";
 import { isProblem, statusDetails, statusMark } from "../status.js";
 
 /** @typedef {import("./sites.js").Site} Site */
@@ -21,10 +22,10 @@ const REFRESH_SECONDS = 2;
 /**
  * @param {string} hostname
  * @param {AbortSignal} signal
- * @param {{ startsCheck?: boolean, loaded?: (site: Site) => void }} options
+ * @param {{ startsCheck?: boolean, loaded?: (site: Site) => void, missing?: () => void }} options
  * @returns {HTMLElement}
  */
-export function siteChecks(hostname, signal, { startsCheck, loaded }) {
+export function siteChecks(hostname, signal, { startsCheck, loaded, missing }) {
   const rows = Object.entries(ASPECTS).map(([aspect, title]) => {
     return { aspect, title, node: h("li", { "data-check": aspect }) };
   });
@@ -34,7 +35,9 @@ export function siteChecks(hostname, signal, { startsCheck, loaded }) {
     { class: "button", target: "_blank", rel: "noreferrer", hidden: true },
     "Open site",
   );
-  const button = h("button", { type: "button", class: "button", click: check }, "Check now");
+  const path = ["sites", hostname, "check"];
+  const attributes = { type: "button", class: "button", click: check, ...actionAttribute(path) };
+  const button = h("button", attributes, "Check now");
 
   /** @param {Site | string} site A text replaces the results. */
   function render(site) {
@@ -58,7 +61,7 @@ export function siteChecks(hostname, signal, { startsCheck, loaded }) {
     put(error);
     render("Checking…");
     try {
-      render(await act(["sites", hostname, "check"], {}, signal));
+      render(await act(path, {}, signal));
     } catch (problem) {
       render("Not checked");
       write(error, `The check did not run: ${/** @type {Error} */ (problem).message}`);
@@ -71,9 +74,10 @@ export function siteChecks(hostname, signal, { startsCheck, loaded }) {
   keep(signal, REFRESH_SECONDS, "any", async () => {
     if (button.disabled) return;
     const site = await get(["sites", hostname], {}, signal).catch((problem) =>
-      problem.status === 404 ? "No such site" : "Unknown",
+      problem.status === 404 ? null : "Unknown",
     );
-    if (!button.disabled) render(site);
+    if (!site) missing?.();
+    if (!button.disabled) render(site ?? "Not checked");
   });
   return h(
     "div",

@@ -6,7 +6,7 @@ import { get, selectedNode } from "../api.js";
 import { browse } from "../browse.js";
 import { h, put, renew } from "../dom.js";
 import { count, rate, share, untilEnd } from "../format.js";
-import { heading, link, mark, page, section, STATES } from "../parts.js";
+import { heading, link, mark, nothing, page, section, STATES } from "../parts.js";
 import { isProblem, statusMark, statusSummary } from "../status.js";
 import { siteChecks } from "./site-checks.js";
 import { drainText, monitoringRows, mutedText, siteOutages } from "./site-monitoring.js";
@@ -80,7 +80,15 @@ const ACCESS = {
   respond: "Denies all",
 };
 /** @type {Record<string, string>} */
-const FEATURES = { waf: "WAF", httpCache: "Cache", browserCheck: "Bot challenge" };
+const FEATURES = {
+  waf: "WAF",
+  httpCache: "Cache",
+  browserCheck: "Bot challenge",
+  rateLimit: "Rate limit",
+  inFlightReq: "Request limit",
+  bandwidthLimit: "Bandwidth limit",
+  denyip: "Blocked addresses",
+};
 /** @type {Record<string, string>} */
 const UPSTREAMS = {
   files: "Static files",
@@ -178,13 +186,15 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
   const loaded = (part) => {
     const site = /** @type {Site} */ (Object.assign(known, part));
     if (!site.hostname) return;
+    if (part.hostname) showExistence(true);
     const cells = {
       Upstream: upstreamCell,
       Certificate: certificateCell,
       Access: accessCell,
       Traffic: trafficCell,
     };
-    renew(marks, [site.status.state, site.status.code, site.middlewares, site.routers[0]], () => [
+    const marked = [site.status.state, site.status.code, site.middlewares, site.definitions];
+    renew(marks, [marked, site.routers], () => [
       siteMark(site),
       featureTags(site),
       editLink(rootFirst(site)[0], hasEditor),
@@ -204,18 +214,30 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
         .map(({ name }) => purgeButton(name)),
     ]);
   };
-  put(
-    main,
-    heading(hostname, { above: h("a", { href: page(["sites"]) }, "Sites"), marks }),
+  const absence = nothing("No such site.", "It may have been deleted or renamed.");
+  absence.hidden = true;
+  /** @param {boolean} exists */
+  const showExistence = (exists) => {
+    absence.hidden = exists;
+    marks.hidden = details.hidden = !exists;
+  };
+  const details = h(
+    "div",
+    { class: "facts" },
     facts,
     siteStaging(hostname, hasEditor, signal),
-    siteChecks(hostname, signal, { loaded: (site) => loaded({ check: undefined, mutedUntil: undefined, ...site }) }),
+    siteChecks(hostname, signal, {
+      loaded: (site) => loaded({ check: undefined, mutedUntil: undefined, ...site }),
+      missing: () => showExistence(false),
+    }),
     section("Monitoring", {}, monitoring),
     siteOutages(hostname, signal),
     siteTraffic(hostname, signal, (today) => loaded({ today })),
     section("Routers", {}, h("table", {}, routers)),
     actions,
   );
+  const above = h("a", { href: page(["sites"]) }, "Sites");
+  put(main, heading(hostname, { above, marks }), absence, details);
 }
 
 /**
@@ -240,17 +262,30 @@ const requestsPage = ({ hostname }) => page(["requests"], { site: hostname, node
 
 /** @param {Site} site */
 const nameCell = (site) => [
-  h("a", { class: "hostname", href: page(["sites", site.hostname]) }, site.hostname),
+  h("a", { class: "hostname", href: page(["sites", site.hostname]) }, wrappable(site.hostname)),
   featureTags(site),
 ];
 
+/**
+ * Lets a long hostname or address wrap after its dots and slashes, instead of inside a word.
+ * @param {string} text
+ */
+const wrappable = (text) =>
+  text.split(/(?<=[./])(?=[a-z])/i).map((part, index) => [index ? h("wbr") : null, part]);
+
 /** @param {Site} site */
-function featureTags({ middlewares }) {
+function featureTags({ hostname, middlewares, definitions = [] }) {
   const tags = middlewares
     .filter(({ type }) => FEATURES[type])
     .map(({ name, type }) =>
       h("a", { class: "site-tag", href: page(["http", "middlewares", name]) }, FEATURES[type]),
     );
+  // A rate limit for some paths is on a child router.
+  const limited = definitions.find(({ routers }) => routers.limited)?.routers.limited;
+  if (limited && !middlewares.some(({ type }) => type === "rateLimit"))
+    tags.push(h("a", { class: "site-tag", href: page(["http", "routers", `${limited}@file`]) }, FEATURES.rateLimit));
+  if (definitions.some(({ staging }) => staging))
+    tags.push(h("a", { class: "site-tag", href: page(["sites", hostname]) }, "Staging"));
   return tags.length ? h("span", { class: "site-tags" }, tags) : null;
 }
 
@@ -259,8 +294,10 @@ const upstreamCell = ({ upstream: { kind, service, targets, targetCount, failing
   h(
     "code",
     {},
-    targets[0]?.replace(kind === "redirect" ? /^https:\/\/|\/?(\$\{\d\})+$/g : /^http:\/\//, "") ??
-      (service || "None"),
+    wrappable(
+      targets[0]?.replace(kind === "redirect" ? /^https:\/\/|\/?(\$\{\d\})+$/g : /^http:\/\//, "") ??
+        (service || "None"),
+    ),
   ),
   below(UPSTREAMS[kind] ?? (targetCount > 1 && `and ${count(targetCount - 1)} more`)),
   below(failingRouteNote(failingRoute)),
@@ -296,9 +333,9 @@ function accessCell({ access: { restrictedBy, isPartial, router }, routers }) {
  * A site that denies every request is not green, even with a healthy upstream.
  * @param {Site} site
  */
-const siteMark = ({ status, access }) =>
+const siteMark = ({ status, access, definitions }) =>
   access.restrictedBy.includes("respond") && !access.isPartial && !isProblem(status)
-    ? mark("idle", "Maintenance")
+    ? mark("idle", definitions?.[0]?.features.disabled ? "Disabled" : "Maintenance")
     : statusMark(status);
 
 /** @param {Site} site */

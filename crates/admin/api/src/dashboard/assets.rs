@@ -98,6 +98,8 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/edit/settings/certificates.js" "pages/edit/settings/confirm.js"
     "pages/edit/settings/entry-form.js" "pages/edit/settings/entry-list.js"
     "pages/edit/settings/notifications.js" "pages/edit/settings/page.js"
+    "permissions.js" "example-url.js" "pages/router-site.js" "pages/edit/user-form.js"
+    "pages/edit/user-changes.js"
     "machine-drain.js" "pages/edit/site/drain-note.js"
     "api.js" "browse.js" "dom.js" "format.js" "line.js" "objects.js" "parts.js" "plot.js" "search.js"
     "series.js" "actions.js" "confirm-dialog.js" "status.js" "pages/certificates.js"

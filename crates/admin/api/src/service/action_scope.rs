@@ -18,7 +18,8 @@ pub(super) enum ActionScope<'a> {
 /// Why a caller may not take an action.
 pub(super) enum ActionDenied {
     Viewer,
-    OutsideHosts,
+    /// With the note that names the caller's hosts.
+    OutsideHosts(String),
 }
 
 impl ActionScope<'_> {
@@ -30,31 +31,50 @@ impl ActionScope<'_> {
         if caller.hosts.is_none() {
             return Ok(());
         }
-        let is_own = |hostname: &String| caller.covers_host(hostname);
-        let are_own = |hostnames: &[String]| !hostnames.is_empty() && hostnames.iter().all(is_own);
-        let is_own_router = |it: &&IndexedRouter| it.is_host_bound && are_own(&it.hostnames);
         let is_allowed = match self {
             Self::Global => false,
-            Self::Hostnames(hostnames) => are_own(hostnames),
-            Self::Object(index, kind, name) => {
-                let mut unknown = index.routers.iter().filter(|it| it.has_unknown_dependencies);
-                unknown.all(|router| is_own_router(&&**router))
-                    && index
-                        .routers_by_object(kind)
-                        .get(name)
-                        .is_some_and(|users| users.iter().all(is_own_router))
-            }
+            Self::Hostnames(hostnames) => are_own_hosts(caller, hostnames),
+            Self::Object(index, kind, name) => own_objects(caller, index, kind).contains(&name),
         };
-        if is_allowed { Ok(()) } else { Err(ActionDenied::OutsideHosts) }
+        if is_allowed {
+            Ok(())
+        } else {
+            Err(ActionDenied::OutsideHosts(caller.allowed_hosts_note()))
+        }
     }
+}
+
+/// Returns the objects that only the caller's routers use.
+pub(super) fn own_objects<'a>(
+    caller: &Principal,
+    index: &'a SiteIndex,
+    kind: ObjectKind,
+) -> Vec<&'a str> {
+    let mut unknown = index.routers.iter().filter(|it| it.has_unknown_dependencies);
+    if !unknown.all(|router| is_own_router(caller, router)) {
+        return Vec::new();
+    }
+    let objects = index.routers_by_object(kind).into_iter();
+    let own = objects.filter(|(_, users)| users.iter().all(|it| is_own_router(caller, it)));
+    own.map(|(name, _)| name).collect()
+}
+
+pub(super) fn is_own_router(caller: &Principal, router: &IndexedRouter) -> bool {
+    router.is_host_bound && are_own_hosts(caller, &router.hostnames)
+}
+
+fn are_own_hosts(caller: &Principal, hostnames: &[String]) -> bool {
+    !hostnames.is_empty() && hostnames.iter().all(|hostname| caller.covers_host(hostname))
 }
 
 impl From<ActionDenied> for ApiResponse {
     fn from(denied: ActionDenied) -> Self {
         let message = match denied {
-            ActionDenied::Viewer => "this action requires the role editor or owner",
-            ActionDenied::OutsideHosts => "this action may affect sites outside your hosts",
+            ActionDenied::Viewer => "this action requires the role editor or owner".to_owned(),
+            ActionDenied::OutsideHosts(note) => {
+                format!("this action may affect sites outside your hosts{note}")
+            }
         };
-        Self::error(StatusCode::FORBIDDEN, message)
+        Self::error(StatusCode::FORBIDDEN, &message)
     }
 }

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use config::host_limit::pattern_covers_host;
 use control::local_ca_names::issuing_resolver;
 use control::{IssuanceStatus, ManagedCertificateStatus};
 use routing::compile::RuntimeStatus;
@@ -155,6 +156,11 @@ pub(crate) fn by_fingerprint(runtime: &RuntimeStatus) -> BTreeMap<&str, Certific
     by_names.into_values().map(|served| (served.info.fingerprint.as_str(), served)).collect()
 }
 
+/// Returns `true` if a certificate's name contains the search term, or is a wildcard for it.
+pub(crate) fn matches_name(query: &ListQuery, name: &str) -> bool {
+    query.matches_search(&[name]) || pattern_covers_host(name, query.search())
+}
+
 /// Returns the certificates that match the query.
 pub(crate) fn list<'a>(
     runtime: &'a RuntimeStatus,
@@ -167,7 +173,7 @@ pub(crate) fn list<'a>(
                 &info.common_name,
                 &issuer.organization,
                 &issuer.common_name,
-            ]) || info.sans.iter().any(|name| query.matches_search(&[name])))
+            ]) || info.sans.iter().any(|name| matches_name(query, name)))
     };
     let mut found: Vec<CertificateEntry<'_>> =
         by_fingerprint(runtime).into_values().filter(keep).collect();

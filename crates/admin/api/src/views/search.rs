@@ -25,7 +25,7 @@ pub(crate) struct SearchResult<'a> {
 }
 
 /// Searches object names, router rules and server URLs by substring, and WAF findings by
-/// request ID. Returns the first few matches of each kind.
+/// request ID. Returns the best few matches of each kind.
 pub(crate) fn find<'a>(
     query: &ListQuery,
     runtime: &'a RuntimeStatus,
@@ -34,7 +34,9 @@ pub(crate) fn find<'a>(
 ) -> Vec<SearchResult<'a>> {
     let mut all = Vec::new();
     let mut add = |some: &mut dyn Iterator<Item = SearchResult<'a>>| {
-        all.extend(some.take(RESULTS_PER_KIND_MAX))
+        let mut some = Vec::from_iter(some);
+        some.sort_by_cached_key(|result| relevance_rank(result, query.search()));
+        all.extend(some.into_iter().take(RESULTS_PER_KIND_MAX));
     };
     let found = |kind, protocol, name: &'a str, text: &'a str| {
         let text = config::redacted_rule(text);
@@ -99,8 +101,9 @@ pub(crate) fn find<'a>(
         .filter_map(|(name, point)| found("entryPoint", None, name, &point.address)));
     add(&mut certificates::by_fingerprint(runtime).into_values().filter_map(|served| {
         let info = served.info;
-        let name = info.server_names.iter().find(|name| query.matches_search(&[name]))?;
-        found("certificate", None, name, &info.common_name)
+        let name = info.server_names.iter().find(|name| certificates::matches_name(query, name))?;
+        let text = info.common_name.as_str().into();
+        Some(SearchResult { kind: "certificate", protocol: None, name: name.into(), text })
     }));
     add(&mut diagnostics.iter().filter_map(|diagnostic| {
         let text = diagnostic.to_string();
@@ -113,6 +116,21 @@ pub(crate) fn find<'a>(
         })
     }));
     all
+}
+
+/// Orders the results of one kind: the exact name or hostname, then names that start with the
+/// search term, then other names, then the rest. Shorter names come first.
+fn relevance_rank(result: &SearchResult<'_>, search: &str) -> (u8, usize) {
+    let name = result.name.to_lowercase();
+    let is_exact = name == search
+        || routing::split_name(&name).0 == search
+        || result.text.split('`').any(|argument| argument.eq_ignore_ascii_case(search));
+    match name.find(search) {
+        _ if is_exact => (0, 0),
+        Some(0) => (1, name.len()),
+        Some(_) => (2, name.len()),
+        None => (3, 0),
+    }
 }
 
 fn match_server<'a>(

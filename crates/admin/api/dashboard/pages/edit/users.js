@@ -3,17 +3,13 @@
 import { h, put, write } from "../../dom.js";
 import { section } from "../../parts.js";
 import { ask, call } from "./calls.js";
-import { field, input } from "./fields.js";
+import { field, input, select } from "./fields.js";
 import { sentence } from "./panel.js";
 import { form, secret } from "./row-form.js";
 import { confirmRemoval } from "./settings/confirm.js";
 import { twoFactor } from "./two-factor.js";
-
-const ROLES = [
-  ["owner", "Owner"],
-  ["editor", "Editor"],
-  ["viewer", "Viewer"],
-];
+import { changeList } from "./user-changes.js";
+import { ROLES, splitHosts, userForm } from "./user-form.js";
 
 export function showOwnAccount({ main, signal }) {
   main.append(
@@ -40,67 +36,82 @@ const password = (signal) =>
 export function show({ main, signal, person }) {
   const body = h("tbody");
   const trouble = h("p", { class: "bad", role: "alert" });
+  const status = h("p", { role: "status" });
+  const editing = h("div");
+  const changes = h("div");
+  let all = [];
   const load = async () => {
-    const all = await ask(["users"], {}, signal);
+    const [users, log] = await Promise.all(
+      ["users", "user-changes"].map((path) => ask([path], {}, signal)),
+    );
+    all = users;
     put(body, all.map(row));
+    put(changes, changeList(log));
   };
-  const manage = async (wish) => {
-    write(trouble, "");
-    try {
-      await call(["users"], wish, signal);
-      await load();
-    } catch (problem) {
-      if (!signal.aborted) put(trouble, sentence(problem.message));
-      await load();
-    }
-  };
+  const saved = (name) =>
+    all.find((user) => user.name === name)?.unconfirmed
+      ? `User ${name} saved. To allow backups, edit the user and enter your own password.`
+      : `User ${name} saved.`;
+  const isSelf = (name) => person.by === "password" && name === person.name;
   const remove = (name) =>
-    confirmRemoval("user", name, () => call(["users"], { name, remove: true }, signal).then(load));
-  const row = ({ name, role, hosts, factor: hasFactor }) =>
-    h(
+    confirmRemoval("user", name, async () => {
+      await call(["users"], { name, remove: true }, signal);
+      put(editing);
+      write(status, `User ${name} removed.`);
+      await load();
+    });
+  const edit = (user) => {
+    const save = async (change) => {
+      await call(["users"], change, signal).catch(async (problem) => {
+        // Another owner may have changed or removed the user.
+        await load().catch(() => {});
+        throw problem;
+      });
+      // An owner who steps down may no longer see this page.
+      if (isSelf(user.name) && change.role) return location.reload();
+      await load();
+      put(editing);
+      write(status, saved(user.name));
+    };
+    const needsCode = all.some(({ name, factor }) => isSelf(name) && factor);
+    write(status, "");
+    put(editing, userForm(user, { person, needsCode, save, cancel: () => put(editing), signal }))
+      .querySelector("select")
+      .focus();
+  };
+  const button = (label, name, click) =>
+    h("button", { type: "button", class: "button", "aria-label": `${label} ${name}`, click }, label);
+  const row = (user) => {
+    const { name, role, hosts, factor, unconfirmed } = user;
+    const notes = [isSelf(name) && "you", factor && "2FA enabled", unconfirmed && "no backups"];
+    const isLastOwner = role === "owner" && all.filter((one) => one.role === role).length === 1;
+    return h(
       "tr",
       {},
-      h("th", { scope: "row" }, name, hasFactor ? h("small", {}, " 2FA enabled") : null),
-      h(
-        "td",
-        {},
-        roles(role, `Role of ${name}`, (event) => manage({ name, role: event.target.value })),
-      ),
-      h("td", { class: "wide" }, role === "editor" && hosts ? hosts.join(", ") : "all"),
+      h("th", { scope: "row" }, name, " ", h("small", {}, notes.filter(Boolean).join(", "))),
+      h("td", {}, ROLES.find(([value]) => value === role)[1]),
+      h("td", { class: "hosts" }, role === "editor" && hosts ? hosts.join(", ") : "All hosts"),
       h(
         "td",
         { class: "number" },
-        name === person.name
-          ? h("span", { class: "muted" }, "you")
-          : [
-              h(
-                "button",
-                { type: "button", class: "button", click: () => edit(name, role, hosts) },
-                "Edit",
-              ),
-              " ",
-              h(
-                "button",
-                { type: "button", class: "button", click: () => remove(name) },
-                "Remove",
-              ),
-            ],
+        isSelf(name) && isLastOwner ? null : button("Edit", name, () => edit(user)),
+        " ",
+        isSelf(name) ? null : button("Remove", name, () => remove(name)),
       ),
     );
-  const confirmation = () =>
-    person.by === "password"
-      ? field(
-          "Your password",
-          secret("own", "new-password", { required: false, placeholder: "to allow backups" }),
-        )
-      : null;
+  };
   const add = form(
     [
       field("Username", input("name", { required: true })),
       field("Password", secret("password", "new-password", { minlength: 10 })),
-      field("Role", roles("editor")),
+      field("Role", select("role", ROLES, "editor")),
       field("Allowed hosts", input("hosts", { placeholder: "all" })),
-      confirmation(),
+      person.by === "password"
+        ? field(
+            "Your password",
+            secret("own", "new-password", { required: false, placeholder: "to allow backups" }),
+          )
+        : null,
     ],
     "Add user",
     async ({ name, password: first, role, hosts, own }) => {
@@ -109,51 +120,15 @@ export function show({ main, signal, person }) {
       wish.hosts = allowedHosts(hosts.value, role.value);
       await call(["users"], { ...wish, create: true }, signal);
       await load();
-      return `User ${wish.name} saved.`;
+      return saved(wish.name);
     },
     signal,
   );
-  const editing = h("div");
-  const edit = (name, role, hosts) => {
-    const fields = [
-      field(
-        `New password for ${name}`,
-        secret("password", "new-password", {
-          minlength: 10,
-          required: false,
-          placeholder: "unchanged",
-        }),
-      ),
-      field(
-        "Allowed hosts",
-        input("hosts", { placeholder: hosts ? null : "all", value: hosts?.join(", ") }),
-      ),
-      hosts
-        ? h("label", { class: "check" }, input("all", { type: "checkbox" }), "Allow all hosts")
-        : null,
-      role === "owner" ? confirmation() : null,
-    ];
-    const send = async (elements) => {
-      const limits = editedHosts(elements, role, hosts);
-      const password = elements.password.value || undefined;
-      const currentPassword = elements.own?.value || undefined;
-      await call(["users"], { name, password, currentPassword, hosts: limits }, signal);
-      put(editing);
-      await load();
-    };
-    put(editing, form(fields, "Save user", send, signal))
-      .querySelector("input")
-      .focus();
-  };
-  const head = ["Username", "Role"].map((title) => h("th", { scope: "col" }, title));
+  const head = ["Username", "Role", "Allowed hosts"].map((title) => h("th", { scope: "col" }, title));
   const table = h(
     "table",
     { class: "users" },
-    h(
-      "thead",
-      {},
-      h("tr", {}, head, h("th", { scope: "col", class: "wide" }, "Allowed hosts"), h("td")),
-    ),
+    h("thead", {}, h("tr", {}, head, h("td"))),
     body,
   );
   main.append(
@@ -164,6 +139,7 @@ export function show({ main, signal, person }) {
       },
       table,
       trouble,
+      status,
       editing,
     ),
     section(
@@ -171,31 +147,15 @@ export function show({ main, signal, person }) {
       { note: "A new owner can download backups only if you enter your own password." },
       add,
     ),
+    section("Changes to accounts", {}, changes),
   );
   load().catch((problem) => signal.aborted || put(trouble, sentence(problem.message)));
 }
 
 /** Parses the field. Hosts would not limit what an owner changes or a viewer sees. */
 function allowedHosts(text, role) {
-  const hosts = text.split(/[\s,]+/).filter(Boolean);
+  const hosts = splitHosts(text);
   if (hosts.length && role !== "editor")
     throw new Error("Allowed hosts limit only editors. Clear the field, or choose that role.");
   return hosts.length ? hosts : null;
 }
-
-/** Returns the new limit, `null` to lift it, or `undefined` to keep it. */
-function editedHosts({ hosts, all }, role, old) {
-  if (all?.checked) return null;
-  if (hosts.value === (old ?? []).join(", ")) return undefined;
-  const limit = allowedHosts(hosts.value, role);
-  if (old && !limit)
-    throw new Error("Enter a host, or select “Allow all hosts”. To allow none, choose Viewer.");
-  return limit ?? undefined;
-}
-
-const roles = (current, label, change) =>
-  h(
-    "select",
-    { name: "role", "aria-label": label ?? null, change },
-    ROLES.map(([value, title]) => h("option", { value, selected: value === current }, title)),
-  );
