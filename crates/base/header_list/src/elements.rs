@@ -48,6 +48,14 @@ impl HeaderList {
         })
     }
 
+    /// Returns `true` if `Accept-Encoding` is far longer than any real client's. Caching and
+    /// compression are optional, and skip such a request.
+    #[must_use]
+    pub fn has_oversized_accept_encoding(&self) -> bool {
+        let lengths = self.get_all(ACCEPT_ENCODING).map(http::HeaderValue::len);
+        lengths.sum::<usize>() > ACCEPT_ENCODING_BYTES_MAX
+    }
+
     /// Returns `true` if `Accept-Encoding` accepts a coding by name.
     #[must_use]
     pub fn accepts_encoding(&self, coding: &str) -> bool {
@@ -55,6 +63,9 @@ impl HeaderList {
             .any(|(name, is_accepted)| is_accepted && name.eq_ignore_ascii_case(coding))
     }
 }
+
+/// The limit for all `Accept-Encoding` headers of a request. Browsers send less than 40 bytes.
+pub const ACCEPT_ENCODING_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests {

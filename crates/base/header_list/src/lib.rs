@@ -30,6 +30,7 @@ mod pre_encoded;
 
 pub use aliases::{find_managed_header, is_alias};
 pub use content_type::media_type;
+pub use elements::ACCEPT_ENCODING_BYTES_MAX;
 pub use identity::{looks_like_identity, looks_like_key, may_carry_identity};
 pub use name::{AsHeaderName, IntoHeaderName};
 pub use pre_encoded::EncodedHeaders;

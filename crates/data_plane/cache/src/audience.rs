@@ -8,6 +8,7 @@ use exchange::ClientInput;
 use header_list::HeaderList;
 
 use crate::cacheability::RequestPrivacyFlags;
+use crate::derived_values::DerivedValues;
 use crate::vary::VaryKey;
 
 /// A client that requests a response.
@@ -48,10 +49,13 @@ impl Audience {
     }
 
     #[inline]
-    pub(crate) fn includes(&self, client: &impl CacheClient) -> bool {
-        self.vary_key.matches(client.headers())
+    pub(crate) fn includes(&self, client: &impl CacheClient, derived: &mut DerivedValues) -> bool {
+        self.vary_key.matches(client.headers(), derived)
             && !(client.has_header_aliases() && self.vary_key.is_aliased_in(client.headers()))
-            && self.inputs.iter().all(|(input, value)| client.input_value(input) == **value)
+            && self
+                .inputs
+                .iter()
+                .all(|(input, value)| *derived.input_value(client, input) == **value)
     }
 
     /// Hashes what other clients must share with this one to get the same response.

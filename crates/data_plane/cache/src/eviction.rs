@@ -5,11 +5,13 @@
 //! displace popular ones. In the main queue, each hit since the last pass earns another pass. A hit
 //! writes one byte and moves nothing, so lookups need no lock.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 
 use crate::response::CachedResponse;
+use crate::sparse_table::SparseTable;
 
 /// The eviction queues. They are modified only under the store's lock.
 pub(crate) struct EvictionQueues {
@@ -17,7 +19,7 @@ pub(crate) struct EvictionQueues {
     main: FifoQueue,
     /// The ghost queue: hashes of URLs evicted from the small queue. These re-enter at the main
     /// queue.
-    ghost_hashes: Box<[u64]>,
+    ghost_hashes: SparseTable<Cell<u64>>,
 }
 
 /// The queue that a response is in.
@@ -58,14 +60,14 @@ impl EvictionQueues {
         Self {
             small: FifoQueue::default(),
             main: FifoQueue::default(),
-            ghost_hashes: vec![0; GHOST_SLOTS].into(),
+            ghost_hashes: SparseTable::new(GHOST_SLOTS),
         }
     }
 
     /// Adds a response. `replaces_main` is set if it replaces one in the main queue.
     pub(crate) fn insert(&mut self, response: &Arc<CachedResponse>, replaces_main: bool) {
         let hash = response.key.url_hash;
-        let is_back = std::mem::take(&mut self.ghost_hashes[hash as usize % GHOST_SLOTS]) == hash;
+        let is_back = self.ghost_hashes.get(hash).is_some_and(|ghost| ghost.take() == hash);
         self.push(response, if replaces_main || is_back { MAIN_QUEUE } else { SMALL_QUEUE });
     }
 
@@ -120,7 +122,7 @@ impl EvictionQueues {
             }
             if queue == SMALL_QUEUE {
                 let hash = response.key.url_hash;
-                self.ghost_hashes[hash as usize % GHOST_SLOTS] = hash;
+                self.ghost_hashes.get_or_allocate(hash).set(hash);
             }
             return Some(response);
         }

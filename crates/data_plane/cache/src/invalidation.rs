@@ -5,6 +5,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::sparse_table::SparseTable;
+
 const SLOTS: usize = 4096;
 
 /// Invalidation times per URL. A response requested before an invalidation is outdated when it
@@ -13,23 +15,19 @@ pub(crate) struct InvalidationLog {
     /// Logical clock that counts invalidations.
     generation: AtomicU64,
     global_generation: AtomicU64,
-    url_generations: Box<[AtomicU64]>,
+    url_generations: SparseTable<AtomicU64>,
 }
 
 /// Hit-for-pass markers: URLs whose responses cannot be shared, so their requests are not
 /// coalesced.
-pub(crate) struct HitForPassTable(Box<[AtomicU64]>);
-
-fn new_slots() -> Box<[AtomicU64]> {
-    (0..SLOTS).map(|_| AtomicU64::new(0)).collect()
-}
+pub(crate) struct HitForPassTable(SparseTable<AtomicU64>);
 
 impl InvalidationLog {
     pub(crate) fn new() -> Self {
         Self {
             generation: AtomicU64::new(0),
             global_generation: AtomicU64::new(0),
-            url_generations: new_slots(),
+            url_generations: SparseTable::new(SLOTS),
         }
     }
 
@@ -39,8 +37,8 @@ impl InvalidationLog {
 
     pub(crate) fn invalidate(&self, hash: u64) {
         let generation = self.generation.fetch_add(1, Ordering::AcqRel) + 1;
-        for slot in self.url_slots(hash) {
-            slot.fetch_max(generation, Ordering::AcqRel);
+        for slot in url_slots(hash) {
+            self.url_generations.get_or_allocate(slot).fetch_max(generation, Ordering::AcqRel);
         }
     }
 
@@ -51,30 +49,29 @@ impl InvalidationLog {
 
     pub(crate) fn is_invalidated_since(&self, hash: u64, generation: u64) -> bool {
         let is_later = |slot: &AtomicU64| slot.load(Ordering::Acquire) > generation;
-        is_later(&self.global_generation) || self.url_slots(hash).into_iter().all(is_later)
+        let is_slot_later = |slot| self.url_generations.get(slot).is_some_and(is_later);
+        is_later(&self.global_generation) || url_slots(hash).into_iter().all(is_slot_later)
     }
+}
 
-    /// Each URL has several slots, so that other URLs of a busy site rarely collide with all of
-    /// them.
-    fn url_slots(&self, hash: u64) -> [&AtomicU64; 3] {
-        [0, 16, 32].map(|shift| &self.url_generations[(hash >> shift) as usize % SLOTS])
-    }
+/// Each URL has several slots, so that other URLs of a busy site rarely collide with all of them.
+fn url_slots(hash: u64) -> [u64; 3] {
+    [0, 16, 32].map(|shift| hash >> shift)
 }
 
 impl HitForPassTable {
     pub(crate) fn new() -> Self {
-        Self(new_slots())
+        Self(SparseTable::new(SLOTS))
     }
 
     pub(crate) fn contains(&self, hash: u64) -> bool {
-        self.0[hash as usize % SLOTS].load(Ordering::Relaxed) == hash
+        self.0.get(hash).is_some_and(|slot| slot.load(Ordering::Relaxed) == hash)
     }
 
     pub(crate) fn set(&self, hash: u64, is_hit_for_pass: bool) {
-        let slot = &self.0[hash as usize % SLOTS];
         if is_hit_for_pass {
-            slot.store(hash, Ordering::Relaxed);
-        } else {
+            self.0.get_or_allocate(hash).store(hash, Ordering::Relaxed);
+        } else if let Some(slot) = self.0.get(hash) {
             let _ = slot.compare_exchange(hash, 0, Ordering::Relaxed, Ordering::Relaxed);
         }
     }

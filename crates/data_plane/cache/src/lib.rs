@@ -9,8 +9,9 @@
 //!
 //! - All caches that release memory under pressure, also of static files: `shrinkable_caches.rs`
 //! - Cacheability and freshness: `cacheability.rs`, `response.rs`
-//! - Keys and variants: `key.rs`, `vary.rs`, `audience.rs`
+//! - Keys and variants: `key.rs`, `vary.rs`, `audience.rs`, `derived_values.rs`
 //! - Eviction and removal: `eviction.rs`, `invalidation.rs`, `purge.rs`, `url_index.rs`
+//! - Tables that take memory only as they are used: `sparse_table.rs`
 //! - Why a response was not stored: `refusal.rs`
 //! - The middleware: `crates/middlewares/middleware/src/http_cache/`
 
@@ -21,6 +22,7 @@ mod cache_control;
 mod cacheability;
 mod counters;
 mod dates;
+mod derived_values;
 mod eviction;
 mod invalidation;
 mod key;
@@ -29,6 +31,7 @@ mod purge;
 mod refusal;
 mod response;
 pub mod shrinkable_caches;
+mod sparse_table;
 mod store;
 mod stored_headers;
 mod structured_fields;

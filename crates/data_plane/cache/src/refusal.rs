@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::sparse_table::SparseTable;
+
 /// Why a response is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UncacheableReason {
@@ -20,7 +22,7 @@ pub enum UncacheableReason {
 }
 
 /// The last reason by cache key, for `ferrovia explain`. Keys share slots, and the newest wins.
-pub(crate) struct RefusalLog(Box<[AtomicU64]>);
+pub(crate) struct RefusalLog(SparseTable<AtomicU64>);
 
 impl UncacheableReason {
     /// In the order of their discriminants.
@@ -59,16 +61,16 @@ impl UncacheableReason {
 
 impl RefusalLog {
     pub(crate) fn new() -> Self {
-        Self((0..SLOTS).map(|_| AtomicU64::new(0)).collect())
+        Self(SparseTable::new(SLOTS))
     }
 
     pub(crate) fn set(&self, hash: u64, reason: Option<UncacheableReason>) {
         let code = reason.map_or(CODE_MASK, |reason| reason as u64);
-        self.0[hash as usize % SLOTS].store(hash & !CODE_MASK | code, Ordering::Relaxed);
+        self.0.get_or_allocate(hash).store(hash & !CODE_MASK | code, Ordering::Relaxed);
     }
 
     pub(crate) fn get(&self, hash: u64) -> Option<UncacheableReason> {
-        let slot = self.0[hash as usize % SLOTS].load(Ordering::Relaxed);
+        let slot = self.0.get(hash)?.load(Ordering::Relaxed);
         let reason = UncacheableReason::ALL.get((slot & CODE_MASK) as usize);
         reason.copied().filter(|_| slot & !CODE_MASK == hash & !CODE_MASK)
     }

@@ -16,6 +16,7 @@ use crate::body::CachedBody;
 use crate::cache_control::RequestDirectives;
 use crate::cacheability::FreshnessRules;
 use crate::dates::parse_date_header;
+use crate::derived_values::DerivedValues;
 use crate::eviction::QueueTag;
 use crate::key::StoredKey;
 use crate::memory_budget::MemoryReservation;
@@ -153,8 +154,8 @@ const OVERHEAD_BYTES: usize = 256;
 impl CachedResponse {
     /// Returns `true` if a client with the response's key may get it.
     #[inline]
-    pub(crate) fn is_for(&self, client: &impl CacheClient) -> bool {
-        self.freshness.allows(client.privacy_flags()) && self.audience.includes(client)
+    pub(crate) fn is_for(&self, client: &impl CacheClient, derived: &mut DerivedValues) -> bool {
+        self.freshness.allows(client.privacy_flags()) && self.audience.includes(client, derived)
     }
 
     /// Returns the [`EntryTerms::inputs`].

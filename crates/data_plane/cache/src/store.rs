@@ -18,6 +18,7 @@ use util::memory_pressure::{MemoryPressure, pool_bytes};
 use crate::audience::{Audience, CacheClient};
 use crate::body::CachedBody;
 use crate::counters::{CacheOutcome, OutcomeCounters};
+use crate::derived_values::DerivedValues;
 use crate::eviction::EvictionQueues;
 use crate::invalidation::{HitForPassTable, InvalidationLog};
 use crate::key::{CacheKey, StoredKey};
@@ -25,13 +26,14 @@ use crate::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::purge::{PurgeRelay, PurgeSelector};
 use crate::refusal::{RefusalLog, UncacheableReason};
 use crate::response::{CachedResponse, EntryTerms, PendingCacheEntry};
+use crate::sparse_table::SparseTable;
 use crate::url_index::{EntryUrl, UrlIndex};
 
 /// The responses of one cache.
 pub struct CacheStore {
     /// Randomly seeded per store, so that attackers cannot target one set.
     hasher: RandomState,
-    sets: Box<[ArcSwapOption<Set>]>,
+    sets: SparseTable<ArcSwapOption<Set>>,
     budget: Arc<MemoryBudget>,
     directory: Mutex<Directory>,
     invalidations: InvalidationLog,
@@ -73,7 +75,7 @@ impl CacheStore {
         let sets = (bytes_max / BYTES_PER_SET).clamp(64, SETS_MAX);
         Self {
             hasher: RandomState::default(),
-            sets: (0..sets).map(|_| ArcSwapOption::empty()).collect(),
+            sets: SparseTable::new(sets as usize),
             budget: MemoryBudget::new(bytes_max),
             directory: Mutex::new(Directory {
                 queues: EvictionQueues::new(),
@@ -96,10 +98,11 @@ impl CacheStore {
         client: &impl CacheClient,
     ) -> Option<Arc<CachedResponse>> {
         let hash = key.url_hash(&self.hasher);
-        let set = self.set_for_hash(hash).load();
+        let set = self.sets.get(hash)?.load();
+        let mut derived = DerivedValues::default();
         // A revalidation may have stored a body again while it was still arriving.
         let is_match = |it: &&Arc<CachedResponse>| {
-            it.key.matches(key, hash) && it.is_for(client) && !it.body.is_broken()
+            it.key.matches(key, hash) && it.is_for(client, &mut derived) && !it.body.is_broken()
         };
         let found = set.as_ref()?.iter().find(is_match)?;
         found.record_hit();
@@ -111,7 +114,7 @@ impl CacheStore {
     #[must_use]
     pub fn coalescing_key(&self, key: &CacheKey<'_>, client: &impl CacheClient) -> u64 {
         let hash = key.url_hash(&self.hasher);
-        let set = self.set_for_hash(hash).load();
+        let set = self.sets.get(hash).and_then(ArcSwapOption::load_full);
         let newest = set.as_ref().and_then(|set| set.iter().find(|it| it.key.matches(key, hash)));
         key.full_hash(&self.hasher, |hasher: &mut dyn Hasher| {
             // A page that is personal with cookies or a key may be shared among clients without.
@@ -247,7 +250,7 @@ impl CacheStore {
             if url_hashes.any(|hash| self.invalidations.is_invalidated_since(hash, generation)) {
                 return None;
             }
-            let place = self.set_for_hash(hash);
+            let place = self.sets.get_or_allocate(hash);
             let before = place.load_full();
             let others = before.as_deref().map_or(&[][..], |set| &set[..]);
             let mut set = Vec::with_capacity(others.len() + 1);
@@ -301,7 +304,7 @@ impl CacheStore {
         self.invalidations.invalidate_all();
         let matchers: Vec<_> = selectors.iter().map(PurgeSelector::matcher).collect();
         let mut count = 0;
-        for place in &self.sets {
+        for place in self.sets.iter() {
             let Some(set) = place.load_full() else { continue };
             for response in set.iter().filter(|it| matchers.iter().any(|matches| matches(it))) {
                 self.remove(response);
@@ -351,16 +354,12 @@ impl CacheStore {
 
     /// Removes a response from its set. Returns the previous set, to be dropped outside the lock.
     fn unlink(&self, response: &CachedResponse) -> Option<Arc<Set>> {
-        let place = self.set_for_hash(response.key.url_hash);
+        let place = self.sets.get(response.key.url_hash)?;
         let before = place.load_full()?;
         let others = before.iter().filter(|other| !std::ptr::eq(&***other, response));
         let others: Set = others.cloned().collect();
         place.store((!others.is_empty()).then(|| Arc::new(others)));
         Some(before)
-    }
-
-    fn set_for_hash(&self, hash: u64) -> &ArcSwapOption<Set> {
-        &self.sets[hash as usize % self.sets.len()]
     }
 
     fn lock_directory(&self) -> MutexGuard<'_, Directory> {

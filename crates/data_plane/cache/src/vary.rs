@@ -5,6 +5,7 @@ use http::HeaderName;
 use http::header::{ACCEPT, ACCEPT_CHARSET, ACCEPT_ENCODING, ACCEPT_LANGUAGE, VARY};
 
 use crate::accept_encoding_check::CodingConstraint;
+use crate::derived_values::DerivedValues;
 
 /// The secondary cache key: what a request must share with the original request to match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,8 +111,8 @@ impl VaryKey {
 
     /// Returns `true` if the request matches this variant.
     #[inline]
-    pub(crate) fn matches(&self, request: &HeaderList) -> bool {
-        self.headers.iter().all(|selected| selected.matches(request))
+    pub(crate) fn matches(&self, request: &HeaderList, derived: &mut DerivedValues) -> bool {
+        self.headers.iter().all(|selected| selected.matches(request, derived))
             && self.coding_constraint.matches(request)
     }
 
@@ -141,13 +142,13 @@ impl VaryKey {
 }
 
 impl VaryHeader {
-    fn matches(&self, request: &HeaderList) -> bool {
+    fn matches(&self, request: &HeaderList, derived: &mut DerivedValues) -> bool {
         let mut fields = request.get_all(&self.name);
         match (&self.value, fields.next()) {
             (None, None) => true,
             (Some(value), Some(field)) => {
                 fields.next().is_none() && field.as_bytes() == &*value.raw
-                    || normalize_values(request, &self.name) == *value.normalized
+                    || *derived.normalized_header(request, &self.name) == *value.normalized
             }
             _ => false,
         }
@@ -156,20 +157,28 @@ impl VaryHeader {
 
 /// Joins the values of a header and removes whitespace around commas. Encodings, languages and
 /// media types are case-insensitive, and encodings are sorted.
-fn normalize_values(request: &HeaderList, name: &HeaderName) -> Vec<u8> {
-    let mut items: Vec<&[u8]> = Vec::new();
-    for field in request.get_all(name) {
+pub(crate) fn normalize_values(request: &HeaderList, name: &HeaderName) -> Vec<u8> {
+    let items = request.get_all(name).flat_map(|field| {
         let mut is_quoted = false;
         let split = field.as_bytes().split(move |byte| {
             is_quoted ^= *byte == b'"';
             *byte == b',' && !is_quoted
         });
-        items.extend(split.map(<[u8]>::trim_ascii));
-    }
+        split.map(<[u8]>::trim_ascii)
+    });
+    let mut joined = Vec::new();
+    let append = |item: &[u8]| {
+        joined.extend_from_slice(item);
+        joined.push(b',');
+    };
     if name == ACCEPT_ENCODING {
-        items.sort_unstable_by_key(|item| item.to_ascii_lowercase());
+        let mut items: Vec<&[u8]> = items.collect();
+        items.sort_by_cached_key(|item| item.to_ascii_lowercase());
+        items.into_iter().for_each(append);
+    } else {
+        items.for_each(append);
     }
-    let mut joined = items.join(&b","[..]);
+    joined.pop();
     if matches!(*name, ACCEPT | ACCEPT_CHARSET | ACCEPT_ENCODING | ACCEPT_LANGUAGE) {
         joined.make_ascii_lowercase();
         joined.retain(|byte| *byte != b' ');
@@ -189,7 +198,8 @@ mod tests {
         expected: bool,
     ) {
         let selection = VaryKey::new(&headers(&[("vary", vary)]), &headers(request));
-        assert_eq!(selection.matches(&headers(other)), expected, "{vary}: {request:?} {other:?}");
+        let is_match = selection.matches(&headers(other), &mut DerivedValues::default());
+        assert_eq!(is_match, expected, "{vary}: {request:?} {other:?}");
     }
 
     #[test]

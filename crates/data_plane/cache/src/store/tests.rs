@@ -192,3 +192,55 @@ fn shrinking_keeps_the_popular_responses() {
     assert!((3 << 20..=4 << 20).contains(&store.stats().bytes));
     assert!(has(&store, "/0") && !has(&store, "/1"));
 }
+
+/// A client with one input, which counts how often it is derived.
+struct CountingClient {
+    headers: HeaderList,
+    input: u8,
+    derivations: std::cell::Cell<usize>,
+}
+
+impl CacheClient for CountingClient {
+    fn headers(&self) -> &HeaderList {
+        &self.headers
+    }
+
+    fn privacy_flags(&self) -> crate::RequestPrivacyFlags {
+        crate::RequestPrivacyFlags::default()
+    }
+
+    fn has_header_aliases(&self) -> bool {
+        false
+    }
+
+    fn input_value(&self, _input: &exchange::ClientInput) -> Vec<u8> {
+        self.derivations.update(|count| count + 1);
+        vec![self.input]
+    }
+}
+
+#[test]
+fn lookup_derives_a_value_once_for_all_variants() {
+    let (store, key) = (CacheStore::new(1 << 20), key("/a"));
+    let client =
+        |input| CountingClient { headers: HeaderList::new(), input, derivations: 0.into() };
+    for input in 0..20 {
+        let terms =
+            EntryTerms { inputs: vec![exchange::ClientInput::Cookie("a".into())], ..terms(&key) };
+        let origin = (&HeaderList::new(), &client(input));
+        let entry = store.prepare_entry(&key, StatusCode::OK, origin, terms, Instant::now());
+        let body = Arc::new(CachedBody::from_bytes(vec![input].into()));
+        store.insert(entry, body, store.generation()).expect("room");
+    }
+    let oldest = client(0);
+    let found = store.find(&key, &oldest).expect("a hit");
+    assert_eq!(found.body.as_contiguous().map(|body| body.to_vec()), Some(vec![0]));
+    assert_eq!(oldest.derivations.get(), 1);
+}
+
+#[test]
+fn misses_allocate_no_sets() {
+    let store = CacheStore::new(100 << 20);
+    assert!((0..1000).all(|number| !has(&store, &format!("/{number}"))));
+    assert_eq!(store.sets.iter().count(), 0);
+}

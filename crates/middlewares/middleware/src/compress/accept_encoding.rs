@@ -72,6 +72,9 @@ impl Negotiation {
     }
 
     fn negotiate(&self, headers: &HeaderList) -> Option<EncodingChoice> {
+        if headers.has_oversized_accept_encoding() {
+            return Some(EncodingChoice { encoding: None, fallbacks: [None; 3] });
+        }
         let mut values = headers.get_all(ACCEPT_ENCODING);
         let first = values.next();
         let encoding = match first {
@@ -171,6 +174,12 @@ mod tests {
 
     fn check(fields: &[&str], expected: &str) {
         assert_eq!(told(&["gzip", "br", "zstd"], "", fields), expected, "{fields:?}");
+    }
+
+    #[test]
+    fn oversized_accept_encoding_is_not_negotiated() {
+        check(&["gzip", &"a".repeat(1020)], "gzip");
+        check(&["gzip", &"a".repeat(1021)], "vary");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use cache::{CacheClient, CacheKey, ForwardedKeyParts, RequestDirectives, Request
 use exchange::{
     ClientConnectionInfo, ClientInput, Exchange, Request, RequestArrival, RequestExtensions,
 };
-use header_list::{HeaderList, cookie};
+use header_list::{ACCEPT_ENCODING_BYTES_MAX, HeaderList, cookie};
 use http::header::{
     ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, AUTHORIZATION, CACHE_CONTROL, COOKIE, IF_MATCH,
     IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, PRAGMA, RANGE, REFERER,
@@ -155,6 +155,7 @@ impl<'a> RequestInfo<'a> {
         if let Some(extensions) = extensions {
             info.inspect_extensions(extensions);
         }
+        let mut accept_encoding_bytes = 0;
         for (name, value) in headers {
             match *name {
                 CACHE_CONTROL | PRAGMA => info.has_cache_directives = true,
@@ -163,16 +164,13 @@ impl<'a> RequestInfo<'a> {
                 RANGE => info.range = Some(value),
                 COOKIE => info.privacy_flags.has_cookies |= owner.may_identify_user(value),
                 AUTHORIZATION => info.privacy_flags.is_user_specific = true,
+                ACCEPT_ENCODING => accept_encoding_bytes += value.len(),
                 // They have no role, and checking their names would add 3 % to a browser's hit.
-                ACCEPT
-                | ACCEPT_ENCODING
-                | ACCEPT_LANGUAGE
-                | REFERER
-                | UPGRADE_INSECURE_REQUESTS
-                | USER_AGENT => {}
+                ACCEPT | ACCEPT_LANGUAGE | REFERER | UPGRADE_INSECURE_REQUESTS | USER_AGENT => {}
                 _ => info.inspect_header(name.as_str(), value.as_bytes()),
             }
         }
+        info.needs_upstream |= accept_encoding_bytes > ACCEPT_ENCODING_BYTES_MAX;
         info.privacy_flags.is_user_specific |= info.privacy_flags.is_identified;
         // An identified user gets only public responses, which all users can share.
         if let Some(hash) = info.user_hash.filter(|_| !info.privacy_flags.is_identified) {

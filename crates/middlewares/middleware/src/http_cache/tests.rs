@@ -111,6 +111,16 @@ fn response_is_a_cache_hit_until_max_age() {
 }
 
 #[test]
+fn oversized_accept_encoding_bypasses_the_cache() {
+    let (site, half) = (Site::new(Settings::default()), "a".repeat(512));
+    let mut headers = vec![("accept-encoding", &*half); 2];
+    assert_eq!(site.get(0, &headers, good("one")), told(200, "MISS", "one"));
+    assert_eq!(site.get(0, &headers, good("two")), told(200, "HIT", "one"));
+    headers.push(("accept-encoding", "a"));
+    assert_eq!(site.get(0, &headers, good("two")), told(200, "BYPASS", "two"));
+}
+
+#[test]
 fn standard_status_header_replaces_x_cache_status_with_cache_status() {
     let site = Site::new(Settings { standard_status_header: true, ..Settings::default() });
     site.get(0, &[], good("one"));
