@@ -2,9 +2,8 @@
 //!
 //! Removal of hop-by-hop and framing headers.
 
-use std::collections::HashSet;
-
 use codec::is_forbidden_trailer;
+use foldhash::{HashMap, HashSet};
 use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{CONNECTION, HeaderName, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION};
@@ -24,9 +23,18 @@ pub(crate) fn remove_listed_in_connection(
     headers.retain(|name, _| !nominated.contains(name) || !predicate(name));
 }
 
-/// Returns a set, because `Connection` may list half a million names against a thousand headers.
+/// Returns the headers that are present and that `Connection` lists. It may list half a million
+/// names against a thousand headers, so a name costs one lookup and no allocation.
 pub(crate) fn listed_in_connection(headers: &HeaderList) -> HashSet<HeaderName> {
-    tokens(headers, &CONNECTION).filter_map(|token| HeaderName::from_bytes(token).ok()).collect()
+    let mut unlisted: HashMap<&[u8], &HeaderName> =
+        headers.keys().map(|name| (name.as_str().as_bytes(), name)).collect();
+    let mut listed = HashSet::default();
+    for value in headers.get_all(CONNECTION) {
+        let lowercase = value.as_bytes().to_ascii_lowercase();
+        let names = lowercase.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+        listed.extend(names.filter_map(|name| unlisted.remove::<[u8]>(name)).cloned());
+    }
+    listed
 }
 
 /// The comma-separated tokens of a header's values.
@@ -137,6 +145,17 @@ mod tests {
             "upgrade",
         ];
         check(strip_framing, &["accept", "expect", "x-forwarded-for", "cookie"], &taken);
+    }
+
+    #[test]
+    fn only_present_headers_are_collected_from_connection() {
+        let mut headers = map(&["x-a", "x-b", "x-c"]);
+        let absent: String = (0..1000).map(|number| format!("x-{number},")).collect();
+        for value in [format!("{absent} X-A ,,x-a"), "x-C".to_owned()] {
+            headers.append(CONNECTION, value.try_into().expect("a value"));
+        }
+        let expected = ["x-a", "x-c"].map(HeaderName::from_static);
+        assert_eq!(listed_in_connection(&headers), HashSet::from_iter(expected));
     }
 
     #[test]
