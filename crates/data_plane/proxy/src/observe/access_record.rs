@@ -64,6 +64,7 @@ fn forwarded_client(request: &Request, connection: &ClientConnectionInfo) -> Opt
 
 /// Records the matched router.
 pub(crate) fn record_route(record: &mut AccessRecord, route: &Route) {
+    record.router_id = route.name.as_ptr().addr();
     if record.interest.is_some() {
         record.enabled_observers = route.observability;
         record.route.router = Some(router_record(route));
@@ -89,6 +90,7 @@ fn redact_query(record: &mut AccessRecord, route: &Route) {
 
 /// Records a matched child router.
 pub(crate) fn record_child_route(record: &mut AccessRecord, child: &Route) {
+    record.router_id = child.name.as_ptr().addr();
     if record.interest.is_some() {
         record.route.child_routers.push(router_record(child));
         redact_credentials(record, child);

@@ -41,6 +41,8 @@ pub struct AccessRecord {
     pub duration: Duration,
     pub request: RequestRecord,
     pub route: RouteRecord,
+    /// Tells the matched router from all others in use. It is set even without an observer.
+    pub router_id: usize,
     /// The service's response. `None` if no service was called.
     pub origin: Option<OriginResponseRecord>,
     pub response: ResponseRecord,
@@ -248,6 +250,7 @@ impl AccessRecord {
             duration: Duration::ZERO,
             request: RequestRecord::default(),
             route: RouteRecord::default(),
+            router_id: 0,
             origin: None,
             response: ResponseRecord::default(),
             user: None,

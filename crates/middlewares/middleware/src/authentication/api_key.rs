@@ -1,5 +1,6 @@
 //! `apiKey`: API key authentication against a list of key hashes.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -13,10 +14,11 @@ use telemetry::AccessRecord;
 use super::error_responses::unauthorized;
 use super::secret_refs;
 use super::token_source::TokenSource;
-use crate::basic_auth::credential_cache::CredentialCache;
-use crate::basic_auth::password::PasswordHash;
+use crate::basic_auth::credential_cache::{CredentialCache, CredentialMac};
+use crate::basic_auth::password::{PasswordHash, encoded_sha1};
 use crate::basic_auth::{BasicCredentials, overload_response};
 use crate::shared::cpu_work_limit::{BlockingPool, CPU_POOL};
+use crate::shared::fair_semaphore::Requester;
 
 pub(crate) struct ApiKey {
     source: TokenSource,
@@ -25,12 +27,12 @@ pub(crate) struct ApiKey {
     hash_pool: &'static BlockingPool,
 }
 
-/// The key hashes, and caches of verified and rejected keys.
+/// The key hashes, and a cache of verified and rejected keys.
 struct KeyTable {
-    fast_hashes: Vec<PasswordHash>,
+    /// Unsalted, so one digest of a key finds any of them.
+    sha1_digests: HashSet<String>,
     slow_hashes: Vec<PasswordHash>,
-    valid_cache: CredentialCache,
-    invalid_cache: CredentialCache,
+    cache: CredentialCache,
 }
 
 impl ApiKey {
@@ -50,17 +52,18 @@ impl ApiKey {
                 || format!("secretValues[{at}] is not a valid hash; generate one with: htpasswd -nbB \"\" KEY");
             if hash.is_usable() { Ok(hash) } else { Err(wrong()) }
         });
-        let hashes = hashes.collect::<Result<Vec<_>, _>>()?;
-        let (slow_hashes, fast_hashes) = hashes.into_iter().partition(PasswordHash::is_slow);
+        let (mut sha1_digests, mut slow_hashes) = (HashSet::new(), Vec::new());
+        for hash in hashes {
+            match hash? {
+                PasswordHash::Sha1(digest) => _ = sha1_digests.insert(digest),
+                hash => slow_hashes.push(hash),
+            }
+        }
+        let cache = CredentialCache::new(slow_hashes.len())?;
         Ok(Self {
             source: TokenSource::new("apiKey.keySource", &key_source)?,
             is_base64: !secret_non_base64_encoded,
-            keys: Arc::new(KeyTable {
-                fast_hashes,
-                slow_hashes,
-                valid_cache: CredentialCache::new()?,
-                invalid_cache: CredentialCache::new()?,
-            }),
+            keys: Arc::new(KeyTable { sha1_digests, slow_hashes, cache }),
             hash_pool: &CPU_POOL,
         })
     }
@@ -78,34 +81,52 @@ impl ApiKey {
         unauthorized(self.source.challenge())
     }
 
-    async fn verify_on_pool(&self, key: BasicCredentials) -> Result<(), Response> {
-        let keys = Arc::clone(&self.keys);
-        // Another request may verify the same key while this job is queued.
-        let job = move || keys.verify_fast(&key).unwrap_or_else(|| keys.verify_slow(&key));
-        match self.hash_pool.run(job).await {
-            Some(true) => Ok(()),
-            Some(false) => Err(self.unauthorized_response()),
-            None => Err(overload_response()),
+    /// Tries each hash in a turn of its own, so that a long list does not delay other clients.
+    async fn verify_on_pool(
+        &self,
+        requester: Requester,
+        key: BasicCredentials,
+    ) -> Result<(), Response> {
+        let (mac, key) = (self.keys.cache.compute_mac(&key), Arc::new(key.password));
+        for index in 0..self.keys.slow_hashes.len() {
+            let (keys, key) = (Arc::clone(&self.keys), Arc::clone(&key));
+            let job = move || keys.try_slow_hash(index, &key, mac);
+            let verdict = match index {
+                0 => self.hash_pool.run(requester, job).await,
+                _ => self.hash_pool.run_next(requester, job).await,
+            };
+            match verdict.ok_or_else(overload_response)? {
+                Some(true) => return Ok(()),
+                Some(false) => break,
+                None => {}
+            }
         }
+        Err(self.unauthorized_response())
     }
 }
 
 impl KeyTable {
     /// Verifies a key without blocking. Returns `None` if slow hashes must be computed.
     fn verify_fast(&self, key: &BasicCredentials) -> Option<bool> {
-        if self.fast_hashes.iter().any(|hash| hash.matches(&key.password)) {
+        // The timing of the lookup reveals nothing, because the set has a random seed.
+        if !self.sha1_digests.is_empty() && self.sha1_digests.contains(&encoded_sha1(&key.password))
+        {
             return Some(true);
         }
-        if self.slow_hashes.is_empty() || self.invalid_cache.contains(key) {
+        if self.slow_hashes.is_empty() {
             return Some(false);
         }
-        self.valid_cache.contains(key).then_some(true)
+        self.cache.get(self.cache.compute_mac(key))
     }
 
-    fn verify_slow(&self, key: &BasicCredentials) -> bool {
-        let is_valid = self.slow_hashes.iter().any(|hash| hash.matches(&key.password));
-        (if is_valid { &self.valid_cache } else { &self.invalid_cache }).insert(key);
-        is_valid
+    /// Computes one slow hash, after all earlier ones. Returns `None` if a later one may match.
+    fn try_slow_hash(&self, index: usize, key: &[u8], mac: CredentialMac) -> Option<bool> {
+        // Another request may have verified the same key while this one was queued.
+        self.cache.get(mac).or_else(|| {
+            let is_valid = self.slow_hashes[index].matches(key);
+            let is_decided = is_valid || index + 1 == self.slow_hashes.len();
+            is_decided.then_some(is_valid).inspect(|_| self.cache.insert(mac, is_valid))
+        })
     }
 }
 
@@ -132,7 +153,9 @@ impl AsyncMiddleware for ApiKey {
         match self.keys.verify_fast(&key) {
             Some(true) => ready(MiddlewareFlow::Continue),
             Some(false) => ready(MiddlewareFlow::respond(self.unauthorized_response())),
-            None => Box::pin(async move { MiddlewareFlow::from(self.verify_on_pool(key).await) }),
+            None => Box::pin(async move {
+                MiddlewareFlow::from(self.verify_on_pool(Requester::of(exchange), key).await)
+            }),
         }
     }
 
@@ -193,6 +216,36 @@ mod tests {
         check(&encoded, "Zm9v", None);
         check(&encoded, "foo", Some(401));
         check(&encoded, "%%%", Some(401));
+    }
+
+    #[test]
+    fn other_site_gets_a_turn_between_two_hashes() {
+        let hashes = ["a", "b", "c"].map(|key| bcrypt::hash(key, 4).expect("a hash"));
+        let keys = KeyTable {
+            sha1_digests: HashSet::new(),
+            slow_hashes: hashes.iter().map(|hash| PasswordHash::new(hash)).collect(),
+            cache: CredentialCache::new(hashes.len()).expect("randomness"),
+        };
+        let hash_pool: &BlockingPool = Box::leak(Box::new(BlockingPool::new(1, 8)));
+        let middleware = ApiKey { keys: Arc::new(keys), hash_pool, ..middleware(true) };
+        let [site, other_site] = [1, 2].map(|router_id| {
+            let mut exchange = fixture::exchange("GET", "http://a/");
+            exchange.record.router_id = router_id;
+            Requester::of(&exchange)
+        });
+        let last_key = || BasicCredentials { user: String::new(), password: b"c".to_vec() };
+        fixture::block_on(async {
+            let mut verifying = std::pin::pin!(middleware.verify_on_pool(site, last_key()));
+            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+            let _ = verifying.as_mut().poll(&mut context);
+            let turn = hash_pool.wait_for_turn(other_site).await;
+            assert_eq!(middleware.keys.verify_fast(&last_key()), None);
+            drop(turn);
+            assert!(verifying.await.is_ok());
+        });
+        assert_eq!(middleware.keys.verify_fast(&last_key()), Some(true));
+        check(&middleware, "b", None);
+        check(&middleware, "d", Some(401));
     }
 
     #[test]

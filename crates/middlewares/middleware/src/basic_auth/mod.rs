@@ -1,8 +1,8 @@
 //! `basicAuth`: HTTP Basic authentication.
 //!
 //! Slow password hashes are computed off the workers so that they do not delay other requests. Both
-//! valid and invalid credentials are cached. When too many hashes are queued, new credentials get
-//! 503 with `Retry-After`, while cached credentials are unaffected.
+//! valid and invalid credentials are cached. When too many hashes are queued, the site that holds
+//! most of the queue gets 503 with `Retry-After`, while cached credentials are unaffected.
 
 pub(crate) mod credential_cache;
 mod md5_crypt;
@@ -26,6 +26,7 @@ use http::header::{
 use self::credential_cache::CredentialCache;
 use self::password::PasswordHash;
 use crate::shared::cpu_work_limit::{BlockingPool, CPU_POOL};
+use crate::shared::fair_semaphore::Requester;
 use crate::shared::htpasswd::{self, UserSources, UsersFileFormat};
 
 pub(crate) struct BasicAuth {
@@ -36,13 +37,12 @@ pub(crate) struct BasicAuth {
     removes_authorization: bool,
 }
 
-/// The user list and its credential caches.
+/// The user list and its credential cache.
 struct UserTable {
     users: HashMap<String, PasswordHash>,
     /// Dummy hash that is verified for unknown users, to prevent user enumeration by timing.
     dummy_hash: PasswordHash,
-    valid_cache: CredentialCache,
-    invalid_cache: CredentialCache,
+    cache: CredentialCache,
 }
 
 /// Result of verifying credentials.
@@ -52,6 +52,12 @@ enum Verdict {
     Wrong,
     /// Not verified because of overload.
     Unknown,
+}
+
+impl Verdict {
+    fn from_match(is_right: bool) -> Self {
+        if is_right { Self::Right } else { Self::Wrong }
+    }
 }
 
 impl BasicAuth {
@@ -74,14 +80,12 @@ impl BasicAuth {
 
     async fn verify_on_pool(
         &self,
+        requester: Requester,
         table: Arc<UserTable>,
         credentials: BasicCredentials,
     ) -> Verdict {
-        // Another request may verify the same credentials while this job is queued.
-        let job = move || {
-            table.verify_fast(&credentials).unwrap_or_else(|| table.verify_slow(&credentials))
-        };
-        self.hash_pool.run(job).await.unwrap_or(Verdict::Unknown)
+        let job = move || table.verify_slow(&credentials);
+        self.hash_pool.run(requester, job).await.unwrap_or(Verdict::Unknown)
     }
 
     fn apply_verdict(
@@ -127,40 +131,34 @@ impl UserTable {
     fn new(users: Vec<(String, PasswordHash)>) -> Result<Self, String> {
         let users: HashMap<_, _> = users.into_iter().collect();
         let dummy_hash = users.values().next().cloned().unwrap_or_else(|| PasswordHash::new("!"));
-        Ok(Self {
-            users,
-            dummy_hash,
-            valid_cache: CredentialCache::new()?,
-            invalid_cache: CredentialCache::new()?,
-        })
+        Ok(Self { cache: CredentialCache::new(users.len())?, users, dummy_hash })
     }
 
     /// Verifies credentials without blocking. Returns `None` if a slow hash must be computed.
     fn verify_fast(&self, credentials: &BasicCredentials) -> Option<Verdict> {
-        let user = self.users.get(&credentials.user);
-        let hash = user.unwrap_or(&self.dummy_hash);
-        if !hash.is_slow() {
-            // For an unknown user, only the timing matters, not the result.
-            let is_right = hash.matches(&credentials.password) && user.is_some();
-            return Some(if is_right { Verdict::Right } else { Verdict::Wrong });
-        }
-        if self.valid_cache.contains(credentials) {
-            return Some(Verdict::Right);
-        }
-        self.invalid_cache.contains(credentials).then_some(Verdict::Wrong)
+        let is_right = match self.users.get(&credentials.user).unwrap_or(&self.dummy_hash).is_slow()
+        {
+            true => self.cache.get(self.cache.compute_mac(credentials))?,
+            false => self.matches_hash(credentials),
+        };
+        Some(Verdict::from_match(is_right))
     }
 
     /// Computes a slow hash and caches the result.
     fn verify_slow(&self, credentials: &BasicCredentials) -> Verdict {
+        let mac = self.cache.compute_mac(credentials);
+        // Another request may have verified the same credentials while this one was queued.
+        Verdict::from_match(self.cache.get(mac).unwrap_or_else(|| {
+            let is_right = self.matches_hash(credentials);
+            self.cache.insert(mac, is_right);
+            is_right
+        }))
+    }
+
+    fn matches_hash(&self, credentials: &BasicCredentials) -> bool {
         let user = self.users.get(&credentials.user);
-        let is_right =
-            user.unwrap_or(&self.dummy_hash).matches(&credentials.password) && user.is_some();
-        let (table, verdict) = match is_right {
-            true => (&self.valid_cache, Verdict::Right),
-            false => (&self.invalid_cache, Verdict::Wrong),
-        };
-        table.insert(credentials);
-        verdict
+        // For an unknown user, only the timing matters, not the result.
+        user.unwrap_or(&self.dummy_hash).matches(&credentials.password) && user.is_some()
     }
 }
 
@@ -178,7 +176,8 @@ impl AsyncMiddleware for BasicAuth {
         match table.verify_fast(&credentials) {
             Some(verdict) => ready(self.apply_verdict(exchange, user, verdict)),
             None => Box::pin(async move {
-                let verdict = self.verify_on_pool(Arc::clone(&table), credentials).await;
+                let requester = Requester::of(exchange);
+                let verdict = self.verify_on_pool(requester, Arc::clone(&table), credentials).await;
                 self.apply_verdict(exchange, user, verdict)
             }),
         }

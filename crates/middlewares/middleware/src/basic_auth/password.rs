@@ -22,6 +22,9 @@ pub(crate) enum PasswordHash {
 const BCRYPT_LENGTH: usize = 60;
 /// Length of the digest after the salt.
 const MD5_CRYPT_LENGTH: usize = 22;
+/// MD5 crypt hashes the whole password nearly 2,000 times, so a longer one is denied. The other
+/// formats read it once.
+const MD5_CRYPT_PASSWORD_BYTES_MAX: usize = 4096;
 
 impl PasswordHash {
     pub(crate) fn new(text: &str) -> Self {
@@ -65,16 +68,19 @@ impl PasswordHash {
         match self {
             // A malformed hash matches no password.
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
-            Self::Sha1(expected) => {
-                let digest = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, password);
-                constant_time_eq(expected, &STANDARD.encode(digest))
-            }
+            Self::Sha1(expected) => constant_time_eq(expected, &encoded_sha1(password)),
             Self::Md5Crypt { magic, salt, full_hash } => {
-                constant_time_eq(full_hash, &md5_crypt(password, salt, magic))
+                password.len() <= MD5_CRYPT_PASSWORD_BYTES_MAX
+                    && constant_time_eq(full_hash, &md5_crypt(password, salt, magic))
             }
             Self::Unknown => false,
         }
     }
+}
+
+/// Returns a password's digest as [`PasswordHash::Sha1`] holds it.
+pub(crate) fn encoded_sha1(password: &[u8]) -> String {
+    STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, password))
 }
 
 fn constant_time_eq(expected: &str, computed: &str) -> bool {
@@ -107,6 +113,15 @@ mod tests {
         check(&bcrypt, "password", true);
         check(&format!("{bcrypt} # a comment"), "password", true);
         check(&bcrypt.replacen("$2b$", "$2y$", 1), "password", true);
+    }
+
+    #[test]
+    fn only_md5_crypt_denies_a_password_over_4_kib() {
+        let (longest, too_long) = ("x".repeat(4096), "x".repeat(4097));
+        check(&md5_crypt(longest.as_bytes(), "salt", "$apr1$"), &longest, true);
+        check(&md5_crypt(too_long.as_bytes(), "salt", "$apr1$"), &too_long, false);
+        check(&bcrypt::hash(&too_long, 4).expect("a hash"), &too_long, true);
+        check(&format!("{{SHA}}{}", encoded_sha1(too_long.as_bytes())), &too_long, true);
     }
 
     #[test]

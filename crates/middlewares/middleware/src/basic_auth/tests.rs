@@ -155,11 +155,12 @@ fn flood(middleware: &BasicAuth, passwords: impl Iterator<Item = String>) -> Vec
             exchange
         })
         .collect();
+    let requester = Requester::of(&exchanges[0]);
     let mut states: Vec<StageState> = exchanges.iter().map(|_| None).collect();
     let phases = exchanges.iter_mut().zip(&mut states);
     let mut asked: Vec<_> =
         phases.map(|(exchange, state)| middleware.on_request(exchange, state)).collect();
-    let mut turns = Some(middleware.hash_pool.permits.try_acquire().expect("nobody else"));
+    let mut turns = fixture::block_on(middleware.hash_pool.wait_for_turn(requester));
     let mut counts = std::collections::BTreeMap::new();
     fixture::block_on(std::future::poll_fn(|context| {
         asked.retain_mut(|asked| match asked.as_mut().poll(context) {

@@ -12,6 +12,7 @@ use http::{Method, StatusCode};
 use super::SharedCache;
 use super::request_cacheability::{CacheOwner, RequestInfo};
 use crate::shared::cpu_work_limit::CPU_POOL;
+use crate::shared::fair_semaphore::Requester;
 
 /// IP allowlist for `PURGE`.
 pub(super) struct PurgeHandler(IpRanges);
@@ -66,7 +67,7 @@ impl PurgeHandler {
             (Some(count), selectors)
         } else {
             let (store, selectors) = (Arc::clone(store), tags.clone());
-            (CPU_POOL.run(move || store.purge(&tags)).await, selectors)
+            (CPU_POOL.run(Requester::of(exchange), move || store.purge(&tags)).await, selectors)
         };
         let Some(count) = count else {
             return Response::with_status_text(StatusCode::SERVICE_UNAVAILABLE);

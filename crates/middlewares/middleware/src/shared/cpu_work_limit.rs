@@ -1,22 +1,17 @@
 //! Global concurrency limit for CPU-heavy middleware work, so that it does not starve the workers.
 
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::Semaphore;
+use super::fair_semaphore::{FairSemaphore, Requester, Turn};
 
-/// Runs CPU-heavy jobs on tokio's blocking threads, with bounded concurrency and a bounded queue.
-pub(crate) struct BlockingPool {
-    pub(crate) permits: Semaphore,
-    queued_count: AtomicUsize,
-    queue_capacity: usize,
-}
+/// Runs CPU-heavy jobs on tokio's blocking threads, with bounded concurrency and a bounded queue in
+/// which sites and clients take turns.
+pub(crate) struct BlockingPool(FairSemaphore);
 
 pub(crate) static CPU_POOL: LazyLock<BlockingPool> =
-    LazyLock::new(|| BlockingPool::new(threads_max(), 1024));
+    LazyLock::new(|| BlockingPool::new(threads_max(), QUEUE_CAPACITY));
 
-/// Guard that counts one queued request.
-pub(crate) struct QueueSlot(&'static BlockingPool);
+pub(crate) const QUEUE_CAPACITY: usize = 1024;
 
 /// More than half of the cores would starve the workers.
 pub(crate) fn threads_max() -> usize {
@@ -26,47 +21,42 @@ pub(crate) fn threads_max() -> usize {
 
 impl BlockingPool {
     pub(crate) fn new(concurrency: usize, queue_capacity: usize) -> Self {
-        Self {
-            permits: Semaphore::new(concurrency),
-            queued_count: AtomicUsize::new(0),
-            queue_capacity,
-        }
+        Self(FairSemaphore::new(concurrency, queue_capacity))
     }
 
-    /// Waits for a permit and runs a job. Returns `None` if the queue is full or the job panicked.
+    /// Waits for a turn and runs a job. Returns `None` if the queue refused it or the job panicked.
     pub(crate) async fn run<T: Send + 'static>(
         &'static self,
+        requester: Requester,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        self.enqueue()?.run(job).await
+        run_in_turn(self.wait_for_turn(requester).await?, job).await
     }
 
-    /// Takes a place in the queue, unless it is full.
-    pub(crate) fn enqueue(&'static self) -> Option<QueueSlot> {
-        let more = |waiting| (waiting < self.queue_capacity).then_some(waiting + 1);
-        self.queued_count.try_update(Ordering::Relaxed, Ordering::Relaxed, more).ok()?;
-        Some(QueueSlot(self))
+    /// Runs a job like [`Self::run`], for a request that has just had a turn.
+    pub(crate) async fn run_next<T: Send + 'static>(
+        &'static self,
+        requester: Requester,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        run_in_turn(self.0.acquire_again(requester).await?, job).await
+    }
+
+    /// Returns `None` if the queue refuses the requester.
+    pub(crate) async fn wait_for_turn(&'static self, requester: Requester) -> Option<Turn> {
+        self.0.acquire(requester, 1).await
     }
 }
 
-impl QueueSlot {
-    /// Waits for a permit and runs a job. Returns `None` if the job panicked.
-    pub(crate) async fn run<T: Send + 'static>(
-        self,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
-        let turn = self.0.permits.acquire().await.ok()?;
-        // The job owns the permit, because a client disconnect does not stop it.
-        let job = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            job()
-        });
-        job.await.ok()
-    }
-}
-
-impl Drop for QueueSlot {
-    fn drop(&mut self) {
-        self.0.queued_count.fetch_sub(1, Ordering::Relaxed);
-    }
+/// Runs a job on a blocking thread. Returns `None` if it panicked.
+pub(crate) async fn run_in_turn<T: Send + 'static>(
+    turn: Turn,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    // The job owns the turn, because a client disconnect does not stop it.
+    let job = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        job()
+    });
+    job.await.ok()
 }

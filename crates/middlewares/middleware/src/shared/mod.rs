@@ -2,6 +2,7 @@
 
 pub(crate) mod client_address;
 pub(crate) mod cpu_work_limit;
+pub(crate) mod fair_semaphore;
 pub(crate) mod fixed_headers;
 pub(crate) mod go_path_escaping;
 pub(crate) mod htpasswd;

@@ -6,12 +6,15 @@ use std::io;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use exchange::Exchange;
 use spool::SpooledBody;
-use tokio::sync::Semaphore;
 use util::memory_pressure::pool_bytes;
 use waf::{Intervention, Transaction, UNPARSED_BYTES_MAX};
 
-use crate::shared::cpu_work_limit::{BlockingPool, CPU_POOL, threads_max};
+use crate::shared::cpu_work_limit::{
+    BlockingPool, CPU_POOL, QUEUE_CAPACITY, run_in_turn, threads_max,
+};
+use crate::shared::fair_semaphore::{FairSemaphore, Requester, Turn};
 
 /// A transaction between its phases.
 pub(super) struct Inspection {
@@ -21,6 +24,7 @@ pub(super) struct Inspection {
     /// The size of the request head, which phases 1 and 2 both read.
     head_bytes: usize,
     lane: &'static Lane,
+    requester: Requester,
 }
 
 /// Why an inspection ended early.
@@ -36,7 +40,7 @@ pub(super) type Outcome = Result<Box<Inspection>, Stop>;
 struct Lane {
     pool: &'static LazyLock<BlockingPool>,
     /// Bounds the number of large bodies in memory, whatever the number of cores.
-    large_body_permits: Semaphore,
+    large_body_permits: FairSemaphore,
 }
 
 /// Larger heads and bodies are inspected off the worker. At this size, the worst case takes ten
@@ -44,19 +48,25 @@ struct Lane {
 const INLINE_BYTES_MAX: usize = 4 << 10;
 const LARGE_BODY_BYTES_MIN: usize = 64 << 10;
 const LARGE_BODIES_MAX: usize = 4;
+const DETECTION_QUEUE_CAPACITY: usize = 256;
 
-static FOREGROUND: Lane =
-    Lane { pool: &CPU_POOL, large_body_permits: Semaphore::const_new(LARGE_BODIES_MAX) };
+static FOREGROUND: Lane = Lane {
+    pool: &CPU_POOL,
+    large_body_permits: FairSemaphore::new(LARGE_BODIES_MAX, QUEUE_CAPACITY),
+};
 /// Detection has its own queue, so that no request ever waits behind it.
-static BACKGROUND: Lane =
-    Lane { pool: &DETECTION_POOL, large_body_permits: Semaphore::const_new(LARGE_BODIES_MAX) };
+static BACKGROUND: Lane = Lane {
+    pool: &DETECTION_POOL,
+    large_body_permits: FairSemaphore::new(LARGE_BODIES_MAX, DETECTION_QUEUE_CAPACITY),
+};
 static DETECTION_POOL: LazyLock<BlockingPool> =
-    LazyLock::new(|| BlockingPool::new(threads_max(), 256));
+    LazyLock::new(|| BlockingPool::new(threads_max(), DETECTION_QUEUE_CAPACITY));
 
 impl Inspection {
-    pub(super) fn new(transaction: Transaction) -> Box<Self> {
+    pub(super) fn new(transaction: Transaction, exchange: &Exchange) -> Box<Self> {
+        let requester = Requester::of(exchange);
         let head_bytes = transaction.stored_bytes();
-        Box::new(Self { transaction, request_body: None, head_bytes, lane: &FOREGROUND })
+        Box::new(Self { transaction, request_body: None, head_bytes, lane: &FOREGROUND, requester })
     }
 
     /// Declares that no request waits for the remaining phases.
@@ -185,17 +195,12 @@ impl Inspection {
         bytes: usize,
         phase: impl FnOnce(&mut Self) -> Option<Intervention> + Send + 'static,
     ) -> Outcome {
-        let lane = self.lane;
-        let Some(slot) = lane.pool.enqueue() else {
+        let Some((turn, memory_turn)) = self.lane.wait_for_turn(self.requester, bytes).await else {
             let intervention = self.transaction.on_not_inspected();
             return self.into_outcome(intervention);
         };
-        let is_large = bytes >= LARGE_BODY_BYTES_MIN;
-        let permits = permit_count(bytes, pool_bytes(16, 128 << 20));
-        let turn =
-            if is_large { lane.large_body_permits.acquire_many(permits).await.ok() } else { None };
-        let job = slot.run(move || {
-            let _turn = turn;
+        let job = run_in_turn(turn, move || {
+            let _memory_turn = memory_turn;
             // A running inspection cannot be aborted. The body and growing buffers are extra.
             self.transaction.limit_memory(util::memory_pressure::free_memory() / 3);
             let intervention = phase(&mut self);
@@ -205,11 +210,28 @@ impl Inspection {
     }
 }
 
+impl Lane {
+    /// Waits for a thread, and before that for the memory of a large input. Returns `None` if a
+    /// queue refuses the requester.
+    async fn wait_for_turn(
+        &'static self,
+        requester: Requester,
+        bytes: usize,
+    ) -> Option<(Turn, Option<Turn>)> {
+        let mut memory_turn = None;
+        if bytes >= LARGE_BODY_BYTES_MIN {
+            let permits = permit_count(bytes, pool_bytes(16, 128 << 20));
+            memory_turn = Some(self.large_body_permits.acquire(requester, permits).await?);
+        }
+        Some((self.pool.wait_for_turn(requester).await?, memory_turn))
+    }
+}
+
 /// Returns the permits that an inspection takes, so that concurrent ones fit into `lane_bytes`. One
 /// that does not fit runs alone. A parsed body can take 64 times its size, but rarely 32 MiB.
-fn permit_count(body_bytes: usize, lane_bytes: usize) -> u32 {
+fn permit_count(body_bytes: usize, lane_bytes: usize) -> usize {
     let needed_bytes = body_bytes.saturating_mul(64).min(32 << 20);
-    (LARGE_BODIES_MAX * needed_bytes).div_ceil(lane_bytes.max(1)).min(LARGE_BODIES_MAX) as u32
+    (LARGE_BODIES_MAX * needed_bytes).div_ceil(lane_bytes.max(1)).min(LARGE_BODIES_MAX)
 }
 
 /// Reads as much of a body of `length` bytes as the rules inspect.

@@ -69,8 +69,8 @@ impl Waf {
             RuleSet::Loaded(_) | RuleSet::AllowAll => return MiddlewareFlow::Continue,
             RuleSet::DenyAll => return handle_uninspected(exchange, true),
         };
-        let inspection =
-            Inspection::new(self.start_transaction(&rules, exchange, Some(&self.collections)));
+        let transaction = self.start_transaction(&rules, exchange, Some(&self.collections));
+        let inspection = Inspection::new(transaction, exchange);
         self.reporter.count_request();
         let may_block = inspection.transaction.may_block();
         match self.run_request_phases(exchange, inspection).await {

@@ -14,6 +14,7 @@ use super::Waf;
 use super::request::exceeds_reject_limit;
 use super::rule_set::RuleSet;
 use crate::shared::cpu_work_limit::CPU_POOL;
+use crate::shared::fair_semaphore::Requester;
 
 /// Limits second passes, so that denying a flood stays cheap.
 #[derive(Default)]
@@ -41,7 +42,7 @@ impl Waf {
         let is_too_large =
             exceeds_reject_limit(&exchange.request, transaction.request_body_limit());
         let body = read_small_body(&mut exchange.request).await.unwrap_or_default();
-        let inspection = CPU_POOL.run(move || {
+        let inspection = CPU_POOL.run(Requester::of(exchange), move || {
             transaction.on_request_head();
             match transaction.wants_request_body() {
                 true if is_too_large => transaction.on_oversized_request_body(),
