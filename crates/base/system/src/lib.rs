@@ -5,11 +5,12 @@
 //! uses the fallback, so that tests cover it.
 //!
 //! - Linux: `linux/`; fallbacks for other operating systems: `portable/`
-//! - Atomic and private file writes: `private_files.rs`
+//! - Atomic and private file writes: `private_files.rs`; whether a file has changed: `file_stamp.rs`
 //! - Memory limits and cgroups: `memory_meter.rs`; errors of local shortages: `shortage.rs`
 //! - Socket options and UDP I/O: `sockets.rs`, `datagrams/`
 
 mod datagrams;
+mod file_stamp;
 mod memory_meter;
 mod private_files;
 mod shortage;
@@ -26,6 +27,7 @@ mod own;
 pub use datagrams::{
     ReceivedDatagram, enable_destination_reporting, receive_datagram, send_datagram,
 };
+pub use file_stamp::{FileStamp, RECENT_CHANGE_WINDOW};
 pub use memory_meter::{MemoryMeter, MemoryReading};
 pub use own::files::{
     HAS_FILE_EVENTS, OPEN_FOR_STAT, has_exact_name, is_memory_backed, is_mount_point, open_beneath,

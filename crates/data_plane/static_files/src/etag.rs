@@ -16,15 +16,28 @@ const FULL_HASH_BYTES_MAX: u64 = 16 << 20;
 const SAMPLE_COUNT: u64 = 16;
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Computes the ETag of a file in the given coding. `content` is the cached data that clients get,
-/// if any; the file may have changed since it was read.
+/// The part of a file's hash that its ETag shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FileDigest([u8; DIGEST_BYTES]);
+
+const DIGEST_BYTES: usize = 12;
+
+impl FileDigest {
+    /// Returns the ETag of the file in the given coding.
+    pub(crate) fn to_etag(self, coding: &str) -> io::Result<HeaderValue> {
+        let digits = hex::encode(&self.0);
+        HeaderValue::try_from(format!("\"{digits}{coding}\"")).map_err(io::Error::other)
+    }
+}
+
+/// Hashes a file. `content` is the cached data that clients get, if any; the file may have changed
+/// since it was read.
 pub(crate) fn compute(
     content: Option<&[u8]>,
     file: &File,
     length: u64,
     modified: (i64, i64),
-    coding: &str,
-) -> io::Result<HeaderValue> {
+) -> io::Result<FileDigest> {
     let mut digest = Context::new(&SHA256);
     let mut piece = vec![0; if content.is_some() { 0 } else { CHUNK_BYTES }];
     if let Some(content) = content {
@@ -46,9 +59,9 @@ pub(crate) fn compute(
         file.read_exact_at(&mut piece, last)?;
         digest.update(&piece);
     }
-    let digest = digest.finish();
-    let digits = hex::encode(&digest.as_ref()[..12]);
-    HeaderValue::try_from(format!("\"{digits}{coding}\"")).map_err(io::Error::other)
+    let mut prefix = [0; DIGEST_BYTES];
+    prefix.copy_from_slice(&digest.finish().as_ref()[..DIGEST_BYTES]);
+    Ok(FileDigest(prefix))
 }
 
 #[cfg(test)]
@@ -68,7 +81,7 @@ mod tests {
                 let file = file.expect("a file");
                 file.set_len(length).expect("room");
                 file.write_all_at(b"x", *place).expect("written");
-                let tag = |content| compute(content, &file, length, (315_532_800, 0), "");
+                let tag = |content| compute(content, &file, length, (315_532_800, 0))?.to_etag("");
                 let of_file = tag(None).expect("a tag");
                 if length <= FULL_HASH_BYTES_MAX {
                     let content = std::fs::read(folder.path().join("a")).expect("a content");
@@ -90,7 +103,8 @@ mod tests {
         let folder = TempDir::new("sampled-tag");
         let file = File::create_new(folder.path().join("a")).expect("a file");
         file.set_len(32 << 20).expect("room");
-        let tag = compute(None, &file, 32 << 20, (315_532_800, 0), "").expect("a tag");
+        let digest = compute(None, &file, 32 << 20, (315_532_800, 0)).expect("a digest");
+        let tag = digest.to_etag("").expect("a tag");
         assert_eq!(tag, "\"bf9a62c8c6694e455fa38335\"");
     }
 }

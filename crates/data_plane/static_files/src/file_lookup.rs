@@ -14,6 +14,7 @@ use exchange::cgi::script_path_candidates;
 
 pub(crate) use self::cached_file::CachedFile;
 use crate::cache::{Cache, Timed};
+use crate::digest_cache::DigestCache;
 use crate::hidden::HideRules;
 use crate::listing;
 use crate::lookup_error::{is_absence, is_failure};
@@ -41,6 +42,7 @@ pub(crate) struct FileResolver {
     lookup_cache: Cache<Timed<Resource>>,
     /// Files by root-relative path. Several request paths may resolve to one.
     file_cache: Cache<CachedFile>,
+    digest_cache: DigestCache,
     used_bytes: Arc<AtomicU64>,
     /// When a denial or a failure may be logged again, in milliseconds since the service started.
     next_warning_at_ms: AtomicU64,
@@ -117,6 +119,7 @@ impl FileResolver {
             has_scripts,
             lookup_cache: Cache::new(),
             file_cache: Cache::new(),
+            digest_cache: DigestCache::default(),
             used_bytes: Arc::default(),
             next_warning_at_ms: AtomicU64::new(0),
         });

@@ -8,6 +8,7 @@
 //! Start at `service.rs`.
 //!
 //! - Lookup and caching: `file_lookup.rs`, `file_lookup/cached_file.rs`, `root_dir.rs`, `cache.rs`
+//! - ETags, and when a file is hashed again: `etag.rs`, `digest_cache.rs`
 //! - Which errors mean that a file is absent: `lookup_error.rs`
 //! - Sending large files: `file_body.rs`, `crates/data_plane/proxy/src/http1/splice.rs`
 //! - Files that are never served: `crates/control_plane/control/src/protected_files.rs` lists them,
@@ -15,6 +16,7 @@
 //! - The same rules for the pages of middlewares: `page_file.rs`
 
 mod cache;
+mod digest_cache;
 mod etag;
 mod file_body;
 mod file_lookup;

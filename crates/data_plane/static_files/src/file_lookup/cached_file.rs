@@ -2,7 +2,6 @@
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
@@ -13,11 +12,13 @@ use header_list::HeaderList;
 use http::header::{
     ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, LAST_MODIFIED, VARY,
 };
+use system::FileStamp;
 use util::memory_pressure::{MemoryPressure, pool_bytes};
 
 use super::{CACHED_FILE_BYTES_MAX, FileResolver, LookupOutcome};
 use crate::cache::Cache;
-use crate::etag::compute;
+use crate::digest_cache::VariantName;
+use crate::etag::{FileDigest, compute};
 use crate::last_modified::format_header;
 use crate::precompressed::{AcceptedCodings, ContentCoding};
 use crate::response::FileRepresentation;
@@ -33,20 +34,18 @@ pub(crate) struct CachedFile {
 }
 
 struct FileVariant {
-    stamp: FileStamp,
+    version: FileVersion,
     representation: FileRepresentation,
 }
 
-/// Metadata for detecting that a file has changed.
+/// All that a cached variant must share with its file to be up to date.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct FileStamp {
-    inode: u64,
-    length: u64,
-    modified: (i64, i64),
-    /// The inode's change time, which `cp -p` and `touch` cannot set back.
-    changed: (i64, i64),
-    /// The file was modified so recently that another change may have the same timestamp.
-    is_recently_modified: bool,
+struct FileVersion {
+    stamp: FileStamp,
+    /// Otherwise another change may get the same stamp.
+    is_settled: bool,
+    /// `Last-Modified` then shows another date, until the file's own has come.
+    is_dated_ahead: bool,
 }
 
 /// A memory reservation, released on drop.
@@ -55,7 +54,8 @@ struct MemoryReservation {
     shared_used_bytes: Arc<AtomicU64>,
 }
 
-const RECENT_CHANGE_WINDOW: Duration = Duration::from_secs(2);
+/// Hashing so little content costs less than opening its file, and is not worth a cache entry.
+const TINY_FILE_BYTES_MAX: usize = 4 << 10;
 
 impl FileResolver {
     /// Returns the cached content of open files, and loads it if they have changed.
@@ -66,9 +66,12 @@ impl FileResolver {
         compressed: Vec<(ContentCoding, (File, Metadata))>,
         accepted: AcceptedCodings,
     ) -> io::Result<LookupOutcome> {
-        let stamps = [&plain].into_iter().chain(compressed.iter().map(|(_, file)| file));
-        let stamps: Vec<FileStamp> = stamps.map(|(_, metadata)| FileStamp::new(metadata)).collect();
-        let found = match self.file_cache.get(path).filter(|found| found.is_up_to_date(&stamps)) {
+        let variants = compressed.iter().map(|(coding, file)| (Some(*coding), file));
+        let variants = [(None, &plain)].into_iter().chain(variants);
+        let versions =
+            variants.map(|(coding, (_, metadata))| self.version((path, coding), metadata));
+        let versions: Vec<FileVersion> = versions.collect();
+        let found = match self.file_cache.get(path).filter(|found| found.is_up_to_date(&versions)) {
             Some(found) => found,
             None => {
                 let found = Arc::new(self.load(path, &plain, &compressed)?);
@@ -100,27 +103,53 @@ impl FileResolver {
         let memory = self.reserve(lengths.sum());
         let content_type = self.media_types.for_path(path);
         let varies = !compressed.is_empty();
-        let version = |(file, metadata): &(File, Metadata), coding: Option<ContentCoding>| {
+        let variant = |(file, metadata): &(File, Metadata), coding: Option<ContentCoding>| {
+            // Before the read, so that a version cannot settle between the two.
+            let version = self.version((path, coding), metadata);
             let content = match metadata.len() {
                 length if length <= CACHED_FILE_BYTES_MAX && memory.is_some() => {
                     read_content(file, length)?
                 }
                 _ => None,
             };
-            FileVariant::new((file, metadata), content, &content_type, (coding, varies))
+            let digest = self.digest((path, coding), version, file, content.as_deref())?;
+            FileVariant::new((version, digest), metadata, content, &content_type, (coding, varies))
         };
         let compressed = compressed
             .iter()
-            .map(|(coding, file)| Ok::<_, io::Error>((*coding, version(file, Some(*coding))?)));
+            .map(|(coding, file)| Ok::<_, io::Error>((*coding, variant(file, Some(*coding))?)));
         Ok(CachedFile {
             path: path.to_owned(),
-            uncompressed: version(plain, None)?,
+            uncompressed: variant(plain, None)?,
             compressed: compressed.collect::<Result<_, _>>()?,
             _reservation: memory.unwrap_or(MemoryReservation {
                 bytes: 0,
                 shared_used_bytes: Arc::clone(&self.used_bytes),
             }),
         })
+    }
+
+    fn version(&self, name: VariantName<'_>, metadata: &Metadata) -> FileVersion {
+        let (stamp, now) = (FileStamp::new(metadata), unix_time());
+        let is_settled = self.digest_cache.is_settled(name, stamp, now);
+        FileVersion { stamp, is_settled, is_dated_ahead: stamp.is_modified_after(now) }
+    }
+
+    /// Returns the digest of a file, or of the `content` that was just read from it.
+    fn digest(
+        &self,
+        name: VariantName<'_>,
+        FileVersion { stamp, is_settled, .. }: FileVersion,
+        file: &File,
+        content: Option<&[u8]>,
+    ) -> io::Result<FileDigest> {
+        let hash = || compute(content, file, stamp.length, stamp.modified);
+        let is_tiny = content.is_some_and(|content| content.len() <= TINY_FILE_BYTES_MAX);
+        // Content that changed during the read must not get the ETag of the earlier version.
+        if is_tiny || !is_settled || FileStamp::new(&file.metadata()?) != stamp {
+            return hash();
+        }
+        self.digest_cache.get_or_compute(name, stamp, unix_time(), hash)
     }
 
     /// Reserves memory, evicting as needed. Returns `None` if in-flight responses hold all of it.
@@ -165,28 +194,28 @@ impl CachedFile {
         }
     }
 
-    fn is_up_to_date(&self, stamps: &[FileStamp]) -> bool {
+    fn is_up_to_date(&self, versions: &[FileVersion]) -> bool {
         let variants =
             [&self.uncompressed].into_iter().chain(self.compressed.iter().map(|(_, it)| it));
-        variants.map(|version| &version.stamp).eq(stamps)
-            && stamps.iter().all(|stamp| !stamp.is_recently_modified)
+        variants.map(|variant| &variant.version).eq(versions)
+            && versions.iter().all(|version| version.is_settled)
     }
 }
 
 impl FileVariant {
     fn new(
-        (file, metadata): (&File, &Metadata),
+        (version, digest): (FileVersion, FileDigest),
+        metadata: &Metadata,
         content: Option<Bytes>,
         content_type: &HeaderValue,
         (coding, varies): (Option<ContentCoding>, bool),
     ) -> io::Result<Self> {
-        let stamp = FileStamp::new(metadata);
         let length = content.as_ref().map_or(metadata.len(), |content| content.len() as u64);
         // `Last-Modified` must not be in the future.
         let modified = metadata.modified()?.min(SystemTime::now());
         let date = format_header(modified);
         let name = coding.map_or("", ContentCoding::name);
-        let tag = compute(content.as_deref(), file, length, stamp.modified, name)?;
+        let tag = digest.to_etag(name)?;
         let mut known_fields = HeaderList::new();
         known_fields.append(ETAG, tag.clone());
         date.iter().for_each(|date| known_fields.append(LAST_MODIFIED, date.clone()));
@@ -207,24 +236,7 @@ impl FileVariant {
             length,
             content,
         };
-        Ok(Self { stamp, representation })
-    }
-}
-
-impl FileStamp {
-    fn new(metadata: &Metadata) -> Self {
-        let age = metadata.modified().ok().and_then(|modified| modified.elapsed().ok());
-        let now_seconds = util::unix_seconds(SystemTime::now());
-        let is_recently_changed =
-            now_seconds.abs_diff(metadata.ctime().unsigned_abs()) < RECENT_CHANGE_WINDOW.as_secs();
-        Self {
-            inode: metadata.ino(),
-            length: metadata.len(),
-            modified: (metadata.mtime(), metadata.mtime_nsec()),
-            changed: (metadata.ctime(), metadata.ctime_nsec()),
-            is_recently_modified: is_recently_changed
-                || age.is_none_or(|age| age < RECENT_CHANGE_WINDOW),
-        }
+        Ok(Self { version, representation })
     }
 }
 
@@ -232,6 +244,10 @@ impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.shared_used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
+}
+
+fn unix_time() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// Reads a file of the expected `length`. Returns `None` if it has grown too large.
