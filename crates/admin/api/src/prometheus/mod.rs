@@ -4,6 +4,7 @@
 //! thread. The output is streamed and never held in memory as a whole.
 
 mod protobuf;
+mod scrapes;
 
 use std::future::Future;
 use std::io::Write;
@@ -22,9 +23,12 @@ use http::{HeaderValue, StatusCode};
 use telemetry::metrics::{MetricsCollector, PrometheusExposition};
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use self::protobuf::FamilyEncoder;
+use self::scrapes::{Collection, ParkedScrape, Scrapes};
+
 /// Serves the metrics on every path, as Traefik does.
 pub struct PrometheusService {
-    collector: MetricsCollector,
+    scrapes: Scrapes<Box<Writer>>,
     has_native_histograms: bool,
 }
 
@@ -32,12 +36,15 @@ impl PrometheusService {
     /// Creates the service. With `has_native_histograms`, scrapers that prefer native histograms
     /// receive them.
     pub fn new(collector: MetricsCollector, has_native_histograms: bool) -> Self {
-        Self { collector, has_native_histograms }
+        Self { scrapes: Scrapes::new(collector), has_native_histograms }
     }
 
     async fn respond(&self, format: ExpositionFormat, is_gzip: bool) -> Response {
-        let read = Arc::clone(&self.collector);
-        let made = spawn_blocking(move || Writer::new(read(), format, is_gzip).encode_step()).await;
+        let Some(collection) = self.scrapes.collect().await else {
+            return Response::new(StatusCode::INTERNAL_SERVER_ERROR);
+        };
+        let made =
+            spawn_blocking(move || Writer::new(collection, format, is_gzip).encode_step()).await;
         let Ok(Step { writer, chunk }) = made else {
             return Response::new(StatusCode::INTERNAL_SERVER_ERROR);
         };
@@ -51,7 +58,8 @@ impl PrometheusService {
             None => Body::Full(chunk),
             Some(writer) => Body::Stream(Box::new(ScrapeBody {
                 first_chunk: Some(chunk),
-                state: State::Idle(writer),
+                scrape: self.scrapes.register(writer),
+                state: State::Idle,
             })),
         };
         response
@@ -89,7 +97,10 @@ impl ExpositionFormat {
 struct Writer {
     exposition: PrometheusExposition,
     format: ExpositionFormat,
+    /// The protobuf message that has begun.
+    family: Option<FamilyEncoder>,
     gzip: Option<GzEncoder<Vec<u8>>>,
+    _collection: Arc<Collection>,
 }
 
 /// A chunk, and the writer for the next one unless this is the last.
@@ -99,20 +110,33 @@ struct Step {
 }
 
 impl Writer {
-    fn new(exposition: PrometheusExposition, format: ExpositionFormat, is_gzip: bool) -> Box<Self> {
+    fn new(collection: Arc<Collection>, format: ExpositionFormat, is_gzip: bool) -> Box<Self> {
         let gzip = is_gzip.then(|| GzEncoder::new(Vec::new(), Compression::fast()));
-        Box::new(Self { exposition, format, gzip })
+        let exposition = collection.exposition.clone();
+        Box::new(Self { exposition, format, family: None, gzip, _collection: collection })
     }
 
-    /// Returns about one chunk of output, or a whole family if the format cannot split families.
+    /// Returns about one chunk of output.
     fn next_chunk(&mut self) -> Option<Vec<u8>> {
         match self.format {
             ExpositionFormat::Text => {
                 self.exposition.next_chunk(CHUNK_BYTES).map(String::into_bytes)
             }
             ExpositionFormat::Protobuf => {
-                let (family, borders) = self.exposition.take_family()?;
-                Some(protobuf::encode(&family, &borders))
+                let mut chunk = Vec::new();
+                let mut family = self
+                    .family
+                    .take()
+                    .or_else(|| FamilyEncoder::start(&self.exposition, &mut chunk))?;
+                while chunk.len() < CHUNK_BYTES {
+                    let Some(sample) = self.exposition.next_sample() else {
+                        self.exposition.advance_family();
+                        return Some(chunk);
+                    };
+                    family.encode(sample, &mut chunk);
+                }
+                self.family = Some(family);
+                Some(chunk)
             }
         }
     }
@@ -152,11 +176,12 @@ impl Writer {
 /// Streaming response body of a scrape.
 struct ScrapeBody {
     first_chunk: Option<Bytes>,
+    scrape: Arc<ParkedScrape<Box<Writer>>>,
     state: State,
 }
 
 enum State {
-    Idle(Box<Writer>),
+    Idle,
     Writing(JoinHandle<Step>),
     Over,
 }
@@ -171,7 +196,10 @@ impl BodyStream for ScrapeBody {
         }
         loop {
             match std::mem::replace(&mut self.state, State::Over) {
-                State::Idle(writer) => {
+                State::Idle => {
+                    let Some(writer) = self.scrape.resume() else {
+                        return Poll::Ready(Some(Err(BodyError::Cut)));
+                    };
                     self.state = State::Writing(spawn_blocking(move || writer.encode_step()));
                 }
                 State::Writing(mut writing) => match Pin::new(&mut writing).poll(context) {
@@ -181,7 +209,10 @@ impl BodyStream for ScrapeBody {
                     }
                     Poll::Ready(Err(_)) => return Poll::Ready(Some(Err(BodyError::Cut))),
                     Poll::Ready(Ok(Step { writer, chunk })) => {
-                        self.state = writer.map_or(State::Over, State::Idle);
+                        if let Some(writer) = writer {
+                            self.scrape.park(writer);
+                            self.state = State::Idle;
+                        }
                         if !chunk.is_empty() {
                             return Poll::Ready(Some(Ok(BodyFrame::Data(chunk))));
                         }
@@ -201,11 +232,13 @@ impl BodyStream for ScrapeBody {
 
 /// Traefik's `Content-Type`.
 const TEXT_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-const CHUNK_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]
 mod tests {
     use std::io::Read;
+    use std::sync::atomic::AtomicUsize;
+    use std::sync::atomic::Ordering::Relaxed;
 
     use telemetry::metrics::{MetricFamilySnapshot, MetricKind};
 
@@ -216,7 +249,7 @@ mod tests {
         for number in 0..samples {
             family.push_sample(&[("number", &format!("{number:09}"))], number as f64);
         }
-        PrometheusExposition::new(vec![family], &[], &[])
+        PrometheusExposition::new(None, vec![family], &[], &[])
     }
 
     async fn read(samples: usize, is_gzip: bool) -> (usize, Vec<u8>) {
@@ -232,7 +265,8 @@ mod tests {
     }
 
     fn check(samples: usize, is_gzip: bool, pieces_at_least: usize) {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
         let (pieces, bytes) = runtime.block_on(read(samples, is_gzip));
         let mut text = String::new();
         if is_gzip {
@@ -251,5 +285,44 @@ mod tests {
         check(2, true, 1);
         check(50_000, false, 4);
         check(120_000, true, 2);
+    }
+
+    async fn is_complete(body: &mut Body) -> bool {
+        while let Some(frame) = body.next_frame().await {
+            if frame.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_scrapes_share_a_collection_and_cut_off_only_stalled_scrapers() {
+        let count = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&count);
+        let collector = move || {
+            counter.fetch_add(1, Relaxed);
+            page(20_000)
+        };
+        let service = PrometheusService::new(Arc::new(collector), false);
+        let scrape = async || service.respond(ExpositionFormat::Text, false).await.body;
+        let mut bodies = Vec::new();
+        for _ in 0..scrapes::COLLECTIONS_MAX {
+            bodies.push(scrape().await);
+        }
+        let read_slowly = async {
+            tokio::time::sleep(scrapes::STALL_TIMEOUT / 2).await;
+            assert_eq!(count.load(Relaxed), scrapes::COLLECTIONS_MAX);
+            for _ in 0..2 {
+                assert!(matches!(bodies[0].next_frame().await, Some(Ok(_))));
+            }
+        };
+        let (one, other, ()) = tokio::join!(scrape(), scrape(), read_slowly);
+        assert_eq!(count.load(Relaxed), scrapes::COLLECTIONS_MAX + 1);
+        let mut outcomes = Vec::new();
+        for mut body in bodies.into_iter().chain([one, other]) {
+            outcomes.push(is_complete(&mut body).await);
+        }
+        assert_eq!(outcomes, [true, false, false, false, true, true]);
     }
 }

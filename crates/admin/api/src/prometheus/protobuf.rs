@@ -1,11 +1,13 @@
 //! Protobuf exposition format, the only one that carries native histograms. Field numbers and types
 //! follow `io/prometheus/client/metrics.proto`.
 
+use bytes::Bytes;
 use header_list::HeaderList;
 use http::header::ACCEPT;
 use prost::Message;
+use prost::encoding::{decode_varint, encode_varint};
 use telemetry::metrics::{
-    Histogram as Counted, LabeledMetricSample, Labels, MetricFamilySnapshot, MetricKind,
+    Histogram as Counted, LabeledMetricSample, Labels, MetricKind, PrometheusExposition,
     SampleValue, exponential_bounds,
 };
 
@@ -34,25 +36,65 @@ pub(super) fn is_preferred(headers: &HeaderList) -> bool {
     protobuf > text
 }
 
-/// Encodes a length-delimited family. `bounds` are its histogram bucket bounds, in seconds.
-pub(super) fn encode(family: &MetricFamilySnapshot, bounds: &[f64]) -> Vec<u8> {
-    let kind = match family.kind {
-        MetricKind::Counter => 0,
-        MetricKind::Gauge => 1,
-        MetricKind::Histogram => 4,
-    };
-    let native_bounds = exponential_bounds(BUCKETS_PER_DOUBLING);
-    let metrics = family
-        .samples
-        .iter()
-        .map(|sample| build_metric(family.kind, sample, bounds, &native_bounds));
-    MetricFamily {
-        name: family.name.to_owned(),
-        help: family.help.to_owned(),
-        kind,
-        metrics: metrics.collect(),
+/// Encodes one length-delimited family, sample by sample.
+///
+/// The message starts with its length, which depends on counters that keep changing. So a first
+/// pass measures the samples and saves their values, in about a byte per bucket.
+pub(super) struct FamilyEncoder {
+    kind: MetricKind,
+    /// Histogram bucket bounds, in seconds.
+    bounds: Vec<f64>,
+    native_bounds: Vec<f64>,
+    /// Varints: the values of the samples that are not encoded yet.
+    saved_values: Bytes,
+}
+
+impl FamilyEncoder {
+    /// Appends the start of the current family. Returns `None` at the end of the exposition.
+    pub(super) fn start(exposition: &PrometheusExposition, out: &mut Vec<u8>) -> Option<Self> {
+        let (family, bounds) = exposition.family()?;
+        let kind = match family.kind {
+            MetricKind::Counter => 0,
+            MetricKind::Gauge => 1,
+            MetricKind::Histogram => 4,
+        };
+        let (name, help) = (family.name.to_owned(), family.help.to_owned());
+        let head = MetricFamily { name, help, kind, metrics: Vec::new() }.encode_to_vec();
+        let native_bounds = exponential_bounds(BUCKETS_PER_DOUBLING);
+        let encoder = Self { kind: family.kind, bounds, native_bounds, saved_values: Bytes::new() };
+        let (mut cursor, mut values, mut length) = (exposition.clone(), Vec::new(), head.len());
+        while let Some(mut sample) = cursor.next_sample() {
+            length += encoder.fragment(&sample).encoded_len();
+            counters(&mut sample.value).for_each(|counter| encode_varint(*counter, &mut values));
+        }
+        encode_varint(length as u64, out);
+        out.extend(head);
+        Some(Self { saved_values: values.into(), ..encoder })
     }
-    .encode_length_delimited_to_vec()
+
+    /// Appends the family's next sample, with the values that were measured.
+    pub(super) fn encode(&mut self, mut sample: LabeledMetricSample, out: &mut Vec<u8>) {
+        for counter in counters(&mut sample.value) {
+            *counter = decode_varint(&mut self.saved_values).unwrap_or_default();
+        }
+        out.extend(self.fragment(&sample).encode_to_vec());
+    }
+
+    /// Returns a family with only this sample. Concatenated messages are one message.
+    fn fragment(&self, sample: &LabeledMetricSample) -> MetricFamily {
+        let metric = build_metric(self.kind, sample, &self.bounds, &self.native_bounds);
+        MetricFamily { metrics: vec![metric], ..MetricFamily::default() }
+    }
+}
+
+/// Returns the parts of a value that may differ between two reads.
+fn counters(value: &mut SampleValue) -> impl Iterator<Item = &mut u64> {
+    let (total, buckets): (_, &mut [u64]) = match value {
+        SampleValue::Integer(count) => (Some(count), &mut []),
+        SampleValue::Histogram(it) => (Some(&mut it.sum_nanos), &mut it.bucket_counts),
+        SampleValue::Float(_) => (None, &mut []),
+    };
+    total.into_iter().chain(buckets)
 }
 
 fn build_metric(
@@ -213,7 +255,7 @@ mod tests {
     use std::time::Duration;
 
     use http::HeaderValue;
-    use telemetry::metrics::{BucketBounds, sorted_labels};
+    use telemetry::metrics::{BucketBounds, MetricFamilySnapshot, sorted_labels};
 
     use super::*;
 
@@ -271,14 +313,49 @@ mod tests {
         check_histogram(&[], 0, &[], &[]);
     }
 
+    /// Encodes a family whose samples have `later_value` by the time that they are written.
+    fn round_trip(
+        kind: MetricKind,
+        value: &SampleValue,
+        later_value: &SampleValue,
+    ) -> MetricFamily {
+        let sample = |name, value: &SampleValue| LabeledMetricSample {
+            labels: sorted_labels(&[("b", name)]),
+            value: value.clone(),
+        };
+        let mut family = MetricFamilySnapshot::new("a", "A number.", kind);
+        family.samples = vec![sample("c", value), sample("d", value)];
+        let exposition = PrometheusExposition::new(None, vec![family], &[0.1], &[]);
+        let mut bytes = Vec::new();
+        let mut encoder = FamilyEncoder::start(&exposition, &mut bytes).expect("a family");
+        for name in ["c", "d"] {
+            encoder.encode(sample(name, later_value), &mut bytes);
+        }
+        let mut unread = &*bytes;
+        let read = MetricFamily::decode_length_delimited(&mut unread).expect("a message");
+        assert_eq!((unread.len(), read.metrics.len()), (0, 2));
+        read
+    }
+
     #[test]
     fn metric_family_round_trips() {
-        let family = MetricFamilySnapshot::new("a", "A number.", MetricKind::Gauge)
-            .with_sample(&[("b", "c")], 1.5);
-        let bytes = encode(&family, &[]);
-        let read = MetricFamily::decode_length_delimited(&*bytes).expect("a message");
+        let value = SampleValue::Float(1.5);
+        let read = round_trip(MetricKind::Gauge, &value, &value);
         assert_eq!((read.name.as_str(), read.kind), ("a", 1));
         assert_eq!(read.metrics[0].labels, label_pairs(&sorted_labels(&[("b", "c")])));
         assert_eq!(read.metrics[0].gauge, Some(Number { value: 1.5 }));
+    }
+
+    #[test]
+    fn family_keeps_its_announced_length_while_counters_grow() {
+        let read =
+            round_trip(MetricKind::Counter, &SampleValue::Integer(0), &SampleValue::Integer(9));
+        assert_eq!(read.metrics[1].counter, Some(Number { value: 0.0 }));
+        let histogram = |counts: [u64; 2]| {
+            let bounds = Arc::new(BucketBounds::merge([&[0.1][..]]));
+            SampleValue::Histogram(Counted { bounds, bucket_counts: counts.into(), sum_nanos: 5 })
+        };
+        let read = round_trip(MetricKind::Histogram, &histogram([3, 0]), &histogram([300, 70_000]));
+        assert_eq!(read.metrics[1].histogram.as_ref().map(|it| it.sample_count), Some(3));
     }
 }

@@ -125,9 +125,11 @@ impl MetricsHub {
         let reader = self.prometheus_reader.clone()?;
         let hub = Arc::clone(self);
         Some(Arc::new(move || {
-            let mut families = hub.collect(&reader, &selection);
+            let (state, mut families) = (hub.current_state(), Vec::new());
+            let recorded = hub.registry.select(&reader, &selection);
+            gauges::append_families(&mut families, &hub, &state, &selection);
             process::append_families(&mut families, hub.started_at);
-            PrometheusExposition::new(families, &buckets, &own_buckets)
+            PrometheusExposition::new(Some(recorded), families, &buckets, &own_buckets)
         }))
     }
 
@@ -147,11 +149,17 @@ impl MetricsHub {
         reader: &MetricsReader,
         selection: &MetricSelection,
     ) -> Vec<MetricFamilySnapshot> {
-        let state = Arc::clone(&self.state.borrow());
-        self.sync_active_objects(&state);
+        let state = self.current_state();
         let mut families = self.registry.collect(reader, selection);
         gauges::append_families(&mut families, self, &state, selection);
         families
+    }
+
+    /// Returns the control plane's state, once the registry knows its objects.
+    fn current_state(&self) -> Arc<ControlPlaneState> {
+        let state = Arc::clone(&self.state.borrow());
+        self.sync_active_objects(&state);
+        state
     }
 
     /// Passes the current set of objects to the registry, if the snapshot changed.

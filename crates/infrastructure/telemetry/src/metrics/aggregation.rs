@@ -1,17 +1,23 @@
-//! Aggregates worker series into metric families, with the names, labels and help texts of Traefik
-//! 3.7.
+//! Aggregates worker series into metric families, with the labels of Traefik 3.7.
+//!
+//! Nothing is copied. The series are sorted so that those of one family, and within it those of one
+//! sample, are adjacent. A reader sums each sample when it reaches it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
+use foldhash::HashSet;
+
+use crate::metrics::buckets::BucketBounds;
 use crate::metrics::family::{
     Histogram, LabeledMetricSample, Labels, MetricFamilySnapshot, MetricKind, SampleValue,
 };
 use crate::metrics::labels::{MethodLabel, ProtocolLabel};
+use crate::metrics::names::{NameAndHelp, Names, REASONS_METRIC, RETRIES_METRIC};
 use crate::metrics::registry::MetricsSettings;
-use crate::metrics::series::{
-    Counts, ExchangeCounters, PackedLabels, Scope, Series, SeriesIdentity,
-};
+use crate::metrics::series::{Counts, PackedLabels, Scope, Series, SeriesIdentity};
 use crate::redact_url;
 
 /// The metrics that a reader requests.
@@ -25,325 +31,261 @@ pub struct MetricSelection {
     pub includes_header_labels: bool,
 }
 
-/// Totals across all workers, by label set.
-#[derive(Default)]
-pub(super) struct AggregatedSeries {
-    exchanges: HashMap<(Key, PackedLabels), Sum>,
-    header_counts: HashMap<WithHeaders, u64>,
-    tls_counts: HashMap<(Key, &'static str, &'static str), u64>,
-    retry_counts: HashMap<Key, u64>,
-    reason_counts: HashMap<(Key, Arc<str>), u64>,
-    unlabeled_exchanges: HashMap<Key, Sum>,
+/// The series that existed at one moment. It takes a pointer for each, and their counters go on.
+pub struct RecordedSeries {
+    /// In the order of [`compare_series`].
+    series: Vec<Arc<Series>>,
+    bucket_bounds: Arc<BucketBounds>,
+    header_label_names: Vec<Arc<str>>,
 }
 
-/// Identifies an object across workers.
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct Key(Scope, Arc<str>, Arc<str>);
-
-/// An object with its labels and header label values.
-type WithHeaders = (Key, PackedLabels, Box<[Arc<str>]>);
-
-#[derive(Default)]
-struct Sum {
-    bucket_counts: Vec<u64>,
-    duration_nanos: u64,
-    request_bytes: u64,
-    response_bytes: u64,
+/// A family whose samples are read from a [`RecordedSeries`].
+pub(super) struct RecordedFamily {
+    /// Without samples.
+    pub(super) description: MetricFamilySnapshot,
+    range: Range<usize>,
+    measure: Measure,
 }
+
+/// The number that a family takes from its series.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Measure {
+    Count,
+    RequestBytes,
+    ResponseBytes,
+    Duration,
+}
+
+/// The kinds of [`Counts`]. Series of one kind and scope feed the same families.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum SeriesKind {
+    Exchanges(Scope),
+    Headers(Scope),
+    Tls(Scope),
+    Plain(Scope),
+    Retries,
+    Reason,
+}
+
+/// Interner for label names and for the values that do not come from a series.
+#[derive(Clone, Default)]
+pub(super) struct LabelInterner(HashSet<Arc<str>>);
 
 impl MetricSelection {
-    fn includes(&self, scope: Scope) -> bool {
-        match scope {
+    pub(super) fn includes(&self, series: &Series) -> bool {
+        let includes_scope = match series.identity.scope {
             Scope::EntryPoint | Scope::Middleware => self.includes_entry_points,
             Scope::Router => self.includes_routers,
             Scope::Service => self.includes_services,
             Scope::Server => self.includes_servers,
+        };
+        match series.counts {
+            Counts::Reason { .. } => true,
+            Counts::Headers { .. } => includes_scope && self.includes_header_labels,
+            _ => includes_scope,
         }
     }
 }
 
-impl AggregatedSeries {
-    pub(super) fn add(&mut self, series: &Series, selection: &MetricSelection) {
-        let SeriesIdentity { scope, primary_name, secondary_name: second, .. } = &*series.identity;
-        let is_reason = matches!(series.counts, Counts::Reason { .. });
-        if !is_reason && !selection.includes(*scope) {
-            return;
-        }
-        let second = match scope {
-            Scope::Server => redact_url(second).into(),
-            _ => Arc::clone(second),
-        };
-        let key = Key(*scope, Arc::clone(primary_name), second);
-        match &series.counts {
-            Counts::Exchanges { labels, exchanges } => {
-                self.exchanges.entry((key, *labels)).or_default().add(exchanges);
-            }
-            Counts::Headers { labels, values, count } => {
-                if selection.includes_header_labels {
-                    let key = (key, *labels, values.clone());
-                    *self.header_counts.entry(key).or_default() += count.value();
+impl RecordedSeries {
+    pub(super) fn new(series: Vec<Arc<Series>>, settings: &MetricsSettings) -> Self {
+        let names = settings.header_labels.iter().map(|it| Arc::clone(&it.label));
+        let bucket_bounds = Arc::clone(&settings.bucket_bounds);
+        Self { series, bucket_bounds, header_label_names: names.collect() }
+    }
+
+    /// Reads all samples into families that are sorted by name, with samples sorted by labels.
+    pub(super) fn read_all(&self) -> Vec<MetricFamilySnapshot> {
+        let (mut interner, mut snapshots) = (LabelInterner::default(), Vec::new());
+        // The families of the same series share their labels.
+        for families in self.families().chunk_by_mut(|one, other| one.range == other.range) {
+            for parts in self.series[families[0].range.clone()].chunk_by(is_same_sample) {
+                let labels = self.labels(&parts[0], &mut interner);
+                for RecordedFamily { description, measure, .. } in &mut *families {
+                    let (labels, value) = (Arc::clone(&labels), self.sum(parts, *measure));
+                    description.samples.push(LabeledMetricSample { labels, value });
                 }
             }
-            Counts::Tls { version, cipher, count } => {
-                *self.tls_counts.entry((key, version, cipher)).or_default() += count.value();
+            snapshots.extend(families.iter_mut().map(|RecordedFamily { description, .. }| {
+                description.sort();
+                let samples = std::mem::take(&mut description.samples);
+                MetricFamilySnapshot { samples, ..*description }
+            }));
+        }
+        snapshots.sort_by_key(|family| family.name);
+        snapshots
+    }
+
+    /// Returns the families. Those of the same series are adjacent.
+    pub(super) fn families(&self) -> Vec<RecordedFamily> {
+        let has_header_labels =
+            self.series.iter().any(|it| matches!(it.counts, Counts::Headers { .. }));
+        let (mut families, mut start) = (Vec::new(), 0);
+        for group in self.series.chunk_by(|one, other| kind(one) == kind(other)) {
+            let range = start..start + group.len();
+            start = range.end;
+            let mut add = |(name, help): NameAndHelp, measure| {
+                let is_histogram = measure == Measure::Duration;
+                let kind = if is_histogram { MetricKind::Histogram } else { MetricKind::Counter };
+                let description = MetricFamilySnapshot::new(name, help, kind);
+                families.push(RecordedFamily { description, range: range.clone(), measure });
+            };
+            let names = Names::for_scope(group[0].identity.scope);
+            match kind(&group[0]) {
+                SeriesKind::Exchanges(_) => {
+                    if !has_header_labels {
+                        add(names.requests, Measure::Count);
+                    }
+                    add(names.request_bytes, Measure::RequestBytes);
+                    add(names.response_bytes, Measure::ResponseBytes);
+                    add(names.duration, Measure::Duration);
+                }
+                SeriesKind::Headers(_) => add(names.requests, Measure::Count),
+                SeriesKind::Tls(_) => add(names.tls_requests, Measure::Count),
+                SeriesKind::Plain(_) => add(names.duration, Measure::Duration),
+                SeriesKind::Retries => add(RETRIES_METRIC, Measure::Count),
+                SeriesKind::Reason => add(REASONS_METRIC, Measure::Count),
             }
-            Counts::Retries(count) => *self.retry_counts.entry(key).or_default() += count.value(),
-            Counts::Reason { reason, count } => {
-                *self.reason_counts.entry((key, Arc::clone(reason))).or_default() += count.value();
-            }
-            Counts::Plain(exchanges) => {
-                self.unlabeled_exchanges.entry(key).or_default().add(exchanges)
-            }
         }
-    }
-}
-
-impl Sum {
-    fn add(&mut self, exchanges: &ExchangeCounters) {
-        self.bucket_counts.resize(exchanges.buckets.len(), 0);
-        for (sum, count) in self.bucket_counts.iter_mut().zip(&exchanges.buckets) {
-            *sum += count.value();
-        }
-        self.duration_nanos = self.duration_nanos.wrapping_add(exchanges.duration_nanos.value());
-        self.request_bytes += exchanges.request_bytes.value();
-        self.response_bytes += exchanges.response_bytes.value();
-    }
-}
-
-/// Converts totals to families sorted by name, with samples sorted by labels.
-pub(super) fn build_families(
-    sums: AggregatedSeries,
-    settings: &MetricsSettings,
-) -> Vec<MetricFamilySnapshot> {
-    let words = LabelInterner::default();
-    let mut families: BTreeMap<&'static str, MetricFamilySnapshot> = BTreeMap::new();
-    let has_header_labels = !sums.header_counts.is_empty();
-    let mut put =
-        |(name, help): NameAndHelp, kind: MetricKind, labels: &Labels, value: SampleValue| {
-            let family =
-                families.entry(name).or_insert_with(|| MetricFamilySnapshot::new(name, help, kind));
-            family.samples.push(LabeledMetricSample { labels: Arc::clone(labels), value });
-        };
-    let histogram = |sum: &mut Sum| {
-        SampleValue::Histogram(Histogram {
-            bounds: Arc::clone(&settings.bucket_bounds),
-            bucket_counts: std::mem::take(&mut sum.bucket_counts).into(),
-            sum_nanos: sum.duration_nanos,
-        })
-    };
-    for ((key, packed), mut sum) in sums.exchanges {
-        let names = Names::for_scope(key.0);
-        let labels = words.build_labels(&key, Some(packed), &[]);
-        if !has_header_labels {
-            let count = SampleValue::Integer(sum.bucket_counts.iter().sum());
-            put(names.requests, MetricKind::Counter, &labels, count);
-        }
-        put(
-            names.request_bytes,
-            MetricKind::Counter,
-            &labels,
-            SampleValue::Integer(sum.request_bytes),
-        );
-        put(
-            names.response_bytes,
-            MetricKind::Counter,
-            &labels,
-            SampleValue::Integer(sum.response_bytes),
-        );
-        put(names.duration, MetricKind::Histogram, &labels, histogram(&mut sum));
-    }
-    for ((key, packed, values), count) in sums.header_counts {
-        let header_labels = settings.header_labels.iter().map(|label| &label.label);
-        let values: Vec<_> = header_labels.cloned().zip(values.iter().cloned()).collect();
-        let labels = words.build_labels(&key, Some(packed), &values);
-        put(
-            Names::for_scope(key.0).requests,
-            MetricKind::Counter,
-            &labels,
-            SampleValue::Integer(count),
-        );
-    }
-    for ((key, version, cipher), count) in sums.tls_counts {
-        let values = [("tls_version", version), ("tls_cipher", cipher)];
-        let values = values.map(|(name, value)| (words.intern(name), words.intern(value)));
-        let labels = words.build_labels(&key, None, &values);
-        put(
-            Names::for_scope(key.0).tls_requests,
-            MetricKind::Counter,
-            &labels,
-            SampleValue::Integer(count),
-        );
-    }
-    for (key, count) in sums.retry_counts {
-        let labels = words.build_labels(&key, None, &[]);
-        put(RETRIES_METRIC, MetricKind::Counter, &labels, SampleValue::Integer(count));
-    }
-    for ((key, reason), count) in sums.reason_counts {
-        let reason = match &key {
-            Key(Scope::Middleware, _, middleware) => format!("{reason}:{middleware}").into(),
-            _ => reason,
-        };
-        let labels = words.build_labels(&key, None, &[(words.intern("reason"), reason)]);
-        put(REASONS_METRIC, MetricKind::Counter, &labels, SampleValue::Integer(count));
-    }
-    for (key, mut sum) in sums.unlabeled_exchanges {
-        let labels = words.build_labels(&key, None, &[]);
-        put(Names::for_scope(key.0).duration, MetricKind::Histogram, &labels, histogram(&mut sum));
-    }
-    let mut families: Vec<MetricFamilySnapshot> = families.into_values().collect();
-    for family in &mut families {
-        family.sort();
-    }
-    families
-}
-
-/// Interner for label names and values.
-#[derive(Default)]
-struct LabelInterner(std::cell::RefCell<HashMap<String, Arc<str>>>);
-
-impl LabelInterner {
-    fn intern(&self, text: &str) -> Arc<str> {
-        let mut strings = self.0.borrow_mut();
-        if let Some(interned) = strings.get(text) {
-            return Arc::clone(interned);
-        }
-        let interned: Arc<str> = text.into();
-        strings.insert(text.to_owned(), Arc::clone(&interned));
-        interned
+        families
     }
 
-    fn build_labels(
+    /// Reads the sample of a family at `position`, which starts at 0, and advances that.
+    pub(super) fn read_sample(
         &self,
-        key: &Key,
-        packed: Option<PackedLabels>,
-        extra_labels: &[(Arc<str>, Arc<str>)],
-    ) -> Labels {
-        let Key(scope, first, second) = key;
-        let (first_name, second_name) = match scope {
-            Scope::EntryPoint | Scope::Middleware => ("entrypoint", None),
-            Scope::Router => ("router", Some("service")),
-            Scope::Service => ("service", None),
-            Scope::Server => ("service", Some("url")),
+        family: &RecordedFamily,
+        position: &mut usize,
+        interner: &mut LabelInterner,
+    ) -> Option<LabeledMetricSample> {
+        let unread = &self.series[family.range.clone()][*position..];
+        let parts = unread.chunk_by(is_same_sample).next()?;
+        *position += parts.len();
+        let labels = self.labels(&parts[0], interner);
+        Some(LabeledMetricSample { labels, value: self.sum(parts, family.measure) })
+    }
+
+    /// Sums the series that the workers have for one sample.
+    fn sum(&self, parts: &[Arc<Series>], measure: Measure) -> SampleValue {
+        let exchanges = parts.iter().filter_map(|part| part.counts.exchanges());
+        SampleValue::Integer(match measure {
+            Measure::Count => parts.iter().map(|part| part.counts.total()).sum(),
+            Measure::RequestBytes => exchanges.map(|it| it.request_bytes.value()).sum(),
+            Measure::ResponseBytes => exchanges.map(|it| it.response_bytes.value()).sum(),
+            Measure::Duration => {
+                let bounds = Arc::clone(&self.bucket_bounds);
+                let (mut counts, mut sum_nanos) = (vec![0; bounds.bucket_count()], 0_u64);
+                for part in exchanges {
+                    for (sum, count) in counts.iter_mut().zip(&part.buckets) {
+                        *sum += count.value();
+                    }
+                    sum_nanos = sum_nanos.wrapping_add(part.duration_nanos.value());
+                }
+                let histogram = Histogram { bounds, bucket_counts: counts.into(), sum_nanos };
+                return SampleValue::Histogram(histogram);
+            }
+        })
+    }
+
+    fn labels(&self, series: &Series, interner: &mut LabelInterner) -> Labels {
+        let SeriesIdentity { scope, primary_name, secondary_name, .. } = &*series.identity;
+        let mut labels = Vec::with_capacity(5 + self.header_label_names.len());
+        if let Some(packed) = packed_labels(series) {
+            labels.extend([
+                interner.label("code", &packed.code().to_string()),
+                interner.label("method", MethodLabel::from_index(packed.method()).as_str()),
+                interner.label("protocol", ProtocolLabel::from_index(packed.protocol()).as_str()),
+            ]);
+        }
+        let mut add = |name, value: Arc<str>| labels.push((interner.intern(name), value));
+        let primary_label = match scope {
+            Scope::EntryPoint | Scope::Middleware => "entrypoint",
+            Scope::Router => "router",
+            Scope::Service | Scope::Server => "service",
         };
-        let mut labels = Vec::with_capacity(5 + extra_labels.len());
-        labels.push((self.intern(first_name), Arc::clone(first)));
-        if let Some(name) = second_name {
-            labels.push((self.intern(name), Arc::clone(second)));
+        add(primary_label, Arc::clone(primary_name));
+        match scope {
+            Scope::Router => add("service", Arc::clone(secondary_name)),
+            Scope::Server => add("url", shown_secondary_name(series).into()),
+            Scope::EntryPoint | Scope::Middleware | Scope::Service => {}
         }
-        if let Some(packed) = packed {
-            let method = MethodLabel::from_index(packed.method()).as_str();
-            let protocol = ProtocolLabel::from_index(packed.protocol()).as_str();
-            labels.push((self.intern("code"), self.intern(&packed.code().to_string())));
-            labels.push((self.intern("method"), self.intern(method)));
-            labels.push((self.intern("protocol"), self.intern(protocol)));
+        match &series.counts {
+            Counts::Reason { reason, .. } if *scope == Scope::Middleware => {
+                add("reason", format!("{reason}:{secondary_name}").into());
+            }
+            Counts::Reason { reason, .. } => add("reason", Arc::clone(reason)),
+            Counts::Headers { values, .. } => {
+                labels.extend(self.header_label_names.iter().cloned().zip(values.iter().cloned()));
+            }
+            Counts::Tls { version, cipher, .. } => {
+                labels.push(interner.label("tls_version", version));
+                labels.push(interner.label("tls_cipher", cipher));
+            }
+            Counts::Exchanges { .. } | Counts::Plain(_) | Counts::Retries(_) => {}
         }
-        labels.extend_from_slice(extra_labels);
         labels.sort();
         labels.into()
     }
 }
 
-/// A metric name and its help text.
-type NameAndHelp = (&'static str, &'static str);
+impl LabelInterner {
+    fn label(&mut self, name: &str, value: &str) -> (Arc<str>, Arc<str>) {
+        (self.intern(name), self.intern(value))
+    }
 
-/// The request metric names of one scope.
-struct Names {
-    requests: NameAndHelp,
-    tls_requests: NameAndHelp,
-    duration: NameAndHelp,
-    request_bytes: NameAndHelp,
-    response_bytes: NameAndHelp,
-}
-
-impl Names {
-    fn for_scope(scope: Scope) -> &'static Self {
-        match scope {
-            Scope::EntryPoint | Scope::Middleware => &ENTRY_POINT_METRICS,
-            Scope::Router => &ROUTER_METRICS,
-            Scope::Service => &SERVICE_METRICS,
-            Scope::Server => &SERVER_METRICS,
-        }
+    fn intern(&mut self, text: &str) -> Arc<str> {
+        self.0.get(text).cloned().unwrap_or_else(|| {
+            let interned: Arc<str> = text.into();
+            self.0.insert(Arc::clone(&interned));
+            interned
+        })
     }
 }
 
-// The help texts are Traefik's, so that the output is identical.
-const ENTRY_POINT_METRICS: Names = Names {
-    requests: (
-        "traefik_entrypoint_requests_total",
-        "How many HTTP requests processed on an entrypoint, partitioned by status code, protocol, and method.",
-    ),
-    tls_requests: (
-        "traefik_entrypoint_requests_tls_total",
-        "How many HTTP requests with TLS processed on an entrypoint, partitioned by TLS Version and TLS cipher Used.",
-    ),
-    duration: (
-        "traefik_entrypoint_request_duration_seconds",
-        "How long it took to process the request on an entrypoint, partitioned by status code, protocol, and method.",
-    ),
-    request_bytes: (
-        "traefik_entrypoint_requests_bytes_total",
-        "The total size of requests in bytes handled by an entrypoint, partitioned by status code, protocol, and method.",
-    ),
-    response_bytes: (
-        "traefik_entrypoint_responses_bytes_total",
-        "The total size of responses in bytes handled by an entrypoint, partitioned by status code, protocol, and method.",
-    ),
-};
-const ROUTER_METRICS: Names = Names {
-    requests: (
-        "traefik_router_requests_total",
-        "How many HTTP requests are processed on a router, partitioned by service, status code, protocol, and method.",
-    ),
-    tls_requests: (
-        "traefik_router_requests_tls_total",
-        "How many HTTP requests with TLS are processed on a router, partitioned by service, TLS Version, and TLS cipher Used.",
-    ),
-    duration: (
-        "traefik_router_request_duration_seconds",
-        "How long it took to process the request on a router, partitioned by service, status code, protocol, and method.",
-    ),
-    request_bytes: (
-        "traefik_router_requests_bytes_total",
-        "The total size of requests in bytes handled by a router, partitioned by service, status code, protocol, and method.",
-    ),
-    response_bytes: (
-        "traefik_router_responses_bytes_total",
-        "The total size of responses in bytes handled by a router, partitioned by service, status code, protocol, and method.",
-    ),
-};
-const SERVICE_METRICS: Names = Names {
-    requests: (
-        "traefik_service_requests_total",
-        "How many HTTP requests processed on a service, partitioned by status code, protocol, and method.",
-    ),
-    tls_requests: (
-        "traefik_service_requests_tls_total",
-        "How many HTTP requests with TLS processed on a service, partitioned by TLS version and TLS cipher.",
-    ),
-    duration: (
-        "traefik_service_request_duration_seconds",
-        "How long it took to process the request on a service, partitioned by status code, protocol, and method.",
-    ),
-    request_bytes: (
-        "traefik_service_requests_bytes_total",
-        "The total size of requests in bytes received by a service, partitioned by status code, protocol, and method.",
-    ),
-    response_bytes: (
-        "traefik_service_responses_bytes_total",
-        "The total size of responses in bytes returned by a service, partitioned by status code, protocol, and method.",
-    ),
-};
-// Servers report only a duration, under a Ferrovia metric name.
-const SERVER_METRICS: Names = Names {
-    duration: (
-        "ferrovia_service_server_request_duration_seconds",
-        "How long a server of a service took for its whole response.",
-    ),
-    ..SERVICE_METRICS
-};
-const RETRIES_METRIC: NameAndHelp =
-    ("traefik_service_retries_total", "How many request retries happened on a service.");
-const REASONS_METRIC: NameAndHelp = (
-    "ferrovia_entrypoint_reasons_total",
-    "How many responses Ferrovia made itself, or saw break off, by reason.",
-);
+/// Orders series by kind, object and labels. Equal ones are parts of one sample.
+pub(super) fn compare_series(one: &Series, other: &Series) -> Ordering {
+    kind(one)
+        .cmp(&kind(other))
+        .then_with(|| one.identity.primary_name.cmp(&other.identity.primary_name))
+        .then_with(|| shown_secondary_name(one).cmp(&shown_secondary_name(other)))
+        .then_with(|| packed_labels(one).cmp(&packed_labels(other)))
+        .then_with(|| other_labels(one).cmp(&other_labels(other)))
+}
+
+fn is_same_sample(one: &Arc<Series>, other: &Arc<Series>) -> bool {
+    compare_series(one, other).is_eq()
+}
+
+fn kind(series: &Series) -> SeriesKind {
+    let scope = series.identity.scope;
+    match series.counts {
+        Counts::Exchanges { .. } => SeriesKind::Exchanges(scope),
+        Counts::Headers { .. } => SeriesKind::Headers(scope),
+        Counts::Tls { .. } => SeriesKind::Tls(scope),
+        Counts::Plain(_) => SeriesKind::Plain(scope),
+        Counts::Retries(_) => SeriesKind::Retries,
+        Counts::Reason { .. } => SeriesKind::Reason,
+    }
+}
+
+/// Servers whose URLs differ only in their credentials have one sample.
+fn shown_secondary_name(series: &Series) -> Cow<'_, str> {
+    let SeriesIdentity { scope, secondary_name, .. } = &*series.identity;
+    if *scope == Scope::Server { redact_url(secondary_name) } else { Cow::Borrowed(secondary_name) }
+}
+
+fn packed_labels(series: &Series) -> Option<PackedLabels> {
+    match series.counts {
+        Counts::Exchanges { labels, .. } | Counts::Headers { labels, .. } => Some(labels),
+        Counts::Tls { .. } | Counts::Retries(_) | Counts::Reason { .. } | Counts::Plain(_) => None,
+    }
+}
+
+/// Returns the values of header labels, and those of the TLS labels or the reason.
+fn other_labels(series: &Series) -> (&[Arc<str>], [&str; 2]) {
+    match &series.counts {
+        Counts::Headers { values, .. } => (values, [""; 2]),
+        Counts::Tls { version, cipher, .. } => (&[], [cipher, version]),
+        Counts::Reason { reason, .. } => (&[], [reason, ""]),
+        Counts::Exchanges { .. } | Counts::Retries(_) | Counts::Plain(_) => (&[], [""; 2]),
+    }
+}

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use crate::metrics::aggregation::{LabelInterner, RecordedFamily, RecordedSeries};
 use crate::metrics::family::{
     Histogram, LabeledMetricSample, Labels, MetricFamilySnapshot, MetricKind, SampleValue,
 };
@@ -11,12 +12,25 @@ use crate::metrics::float_format::push_float;
 /// Collects all metrics. Called on a thread that may block.
 pub type MetricsCollector = Arc<dyn Fn() -> PrometheusExposition + Send + Sync>;
 
-/// A metrics snapshot that is being encoded.
+/// A cursor over all metrics. A clone shares the metrics, and has its own position.
+#[derive(Clone)]
 pub struct PrometheusExposition {
-    families: Vec<MetricFamilySnapshot>,
+    metrics: Arc<Metrics>,
+    family_index: usize,
+    /// The position of the next sample in its family.
+    position: usize,
+    interner: LabelInterner,
+}
+
+struct Metrics {
+    /// Sorted by name. None is empty.
+    families: Vec<Family>,
     buckets: Buckets,
-    /// Family index and sample index of the next sample.
-    cursor: (usize, usize),
+}
+
+enum Family {
+    Snapshot(MetricFamilySnapshot),
+    Recorded(RecordedFamily, Arc<RecordedSeries>),
 }
 
 /// Bucket upper bounds, as numbers and preformatted strings.
@@ -30,46 +44,67 @@ impl PrometheusExposition {
     /// `ferrovia_buckets` those of Ferrovia's own. The histograms must have been recorded with
     /// these bounds.
     pub fn new(
-        mut families: Vec<MetricFamilySnapshot>,
+        recorded: Option<RecordedSeries>,
+        snapshots: Vec<MetricFamilySnapshot>,
         buckets: &[f64],
         ferrovia_buckets: &[f64],
     ) -> Self {
-        families.retain(|family| !family.samples.is_empty());
-        families.sort_by(|one, other| one.name.cmp(other.name));
+        let snapshots = snapshots.into_iter().filter(|family| !family.samples.is_empty());
+        let mut families = Vec::from_iter(snapshots.map(Family::Snapshot));
+        if let Some(series) = recorded.map(Arc::new) {
+            let recorded = series.families().into_iter();
+            families.extend(recorded.map(|family| Family::Recorded(family, Arc::clone(&series))));
+        }
+        families.sort_by_key(|family| family.description().name);
         let buckets = Buckets {
             traefik_bounds: format_bounds(buckets),
             ferrovia_bounds: format_bounds(ferrovia_buckets),
         };
-        Self { families, buckets, cursor: (0, 0) }
+        let metrics = Arc::new(Metrics { families, buckets });
+        Self { metrics, family_index: 0, position: 0, interner: LabelInterner::default() }
     }
 
     /// Encodes about `length` more bytes. Returns `None` at the end.
     pub fn next_chunk(&mut self, length: usize) -> Option<String> {
-        let mut text = String::new();
+        let (metrics, mut text) = (Arc::clone(&self.metrics), String::new());
         while text.len() < length {
-            let Some(family) = self.families.get(self.cursor.0) else { break };
-            let Some(sample) = family.samples.get(self.cursor.1) else {
-                self.cursor = (self.cursor.0 + 1, 0);
-                continue;
-            };
-            if self.cursor.1 == 0 {
-                write_help_and_type(&mut text, family);
+            let Some(family) = metrics.families.get(self.family_index) else { break };
+            if self.position == 0 {
+                write_help_and_type(&mut text, family.description());
             }
-            write_sample(&mut text, family, sample, &self.buckets);
-            self.cursor.1 += 1;
+            match self.next_sample() {
+                Some(sample) => {
+                    write_sample(&mut text, family.description(), &sample, &metrics.buckets)
+                }
+                None => self.advance_family(),
+            }
         }
         (!text.is_empty()).then_some(text)
     }
 
-    /// Removes the next family, with its histogram bounds in seconds, for encoding in another
-    /// format. Returns `None` at the end.
-    pub fn take_family(&mut self) -> Option<(MetricFamilySnapshot, Vec<f64>)> {
-        let family = self.families.get_mut(self.cursor.0)?;
-        self.cursor = (self.cursor.0 + 1, 0);
-        let samples = std::mem::take(&mut family.samples);
-        let family = MetricFamilySnapshot { samples, ..*family };
-        let bounds = self.buckets.for_family(&family).iter().map(|(bound, _)| *bound).collect();
-        Some((family, bounds))
+    /// Returns the current family without its samples, and its histogram bounds in seconds, for
+    /// encoding in another format. Returns `None` at the end.
+    pub fn family(&self) -> Option<(MetricFamilySnapshot, Vec<f64>)> {
+        let family = self.metrics.families.get(self.family_index)?.description();
+        let bounds = self.metrics.buckets.for_family(family).iter().map(|(bound, _)| *bound);
+        Some((MetricFamilySnapshot { samples: Vec::new(), ..*family }, bounds.collect()))
+    }
+
+    /// Reads the next sample of the current family. Returns `None` at its end.
+    pub fn next_sample(&mut self) -> Option<LabeledMetricSample> {
+        match self.metrics.families.get(self.family_index)? {
+            Family::Snapshot(family) => {
+                family.samples.get(self.position).cloned().inspect(|_| self.position += 1)
+            }
+            Family::Recorded(family, series) => {
+                series.read_sample(family, &mut self.position, &mut self.interner)
+            }
+        }
+    }
+
+    /// Moves to the start of the next family.
+    pub fn advance_family(&mut self) {
+        (self.family_index, self.position) = (self.family_index + 1, 0);
     }
 
     /// Encodes the whole output.
@@ -79,6 +114,15 @@ impl PrometheusExposition {
             text.push_str(&piece);
         }
         text
+    }
+}
+
+impl Family {
+    fn description(&self) -> &MetricFamilySnapshot {
+        match self {
+            Self::Snapshot(family) => family,
+            Self::Recorded(family, _) => &family.description,
+        }
     }
 }
 

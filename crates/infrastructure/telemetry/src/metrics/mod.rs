@@ -4,8 +4,8 @@
 //! and a store, never a locked instruction. The [`MetricsRegistry`] is notified of new series and
 //! sums over the workers on each read. Router, service and entry point names are labels. Hosts,
 //! paths and unknown methods never are, so clients cannot inflate cardinality. A read returns a
-//! list of [`MetricFamilySnapshot`] with Traefik's metric names, which the Prometheus endpoint or
-//! an exporter encodes.
+//! list of [`MetricFamilySnapshot`] with Traefik's metric names, which an exporter encodes. The
+//! Prometheus endpoint reads one sample at a time from the [`RecordedSeries`].
 
 mod aggregation;
 mod buckets;
@@ -15,6 +15,7 @@ mod family;
 mod float_format;
 mod gauge;
 mod labels;
+mod names;
 mod observer;
 mod recorder;
 mod registry;
@@ -24,7 +25,7 @@ mod series_cache;
 #[cfg(test)]
 mod tests;
 
-pub use self::aggregation::MetricSelection;
+pub use self::aggregation::{MetricSelection, RecordedSeries};
 pub use self::buckets::{BucketBounds, exponential_bounds};
 pub use self::exposition::{MetricsCollector, PrometheusExposition};
 pub use self::family::{

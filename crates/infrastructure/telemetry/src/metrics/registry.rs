@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use http::HeaderName;
 
-use crate::metrics::aggregation::{AggregatedSeries, MetricSelection, build_families};
+use crate::metrics::aggregation::{MetricSelection, RecordedSeries, compare_series};
 use crate::metrics::buckets::BucketBounds;
 use crate::metrics::family::MetricFamilySnapshot;
 use crate::metrics::recorder::MetricsRecorder;
@@ -121,14 +121,19 @@ impl MetricsRegistry {
         reader: &MetricsReader,
         selection: &MetricSelection,
     ) -> Vec<MetricFamilySnapshot> {
+        self.select(reader, selection).read_all()
+    }
+
+    /// Returns the selected series, for a reader that takes one sample at a time. Do not call this
+    /// on a worker either.
+    pub fn select(&self, reader: &MetricsReader, selection: &MetricSelection) -> RecordedSeries {
         let mut state = self.lock();
-        let mut sums = AggregatedSeries::default();
         // Objects whose removal is only detected now are read once more.
         let departures = state.removal_generation;
         state.receive_new_series();
-        for series in &state.series {
-            sums.add(series, selection);
-        }
+        // All but the new series are in order, so a stable sort takes linear time.
+        state.series.sort_by(|one, other| compare_series(one, other));
+        let selected = state.series.iter().filter(|it| selection.includes(it)).cloned().collect();
         if let Some(read) = state.reader_generations.get_mut(reader.0) {
             *read = departures;
         }
@@ -136,8 +141,7 @@ impl MetricsRegistry {
         if state.evict_removed(seen_by_all) {
             self.epoch.fetch_add(1, Ordering::Release);
         }
-        drop(state);
-        build_families(sums, &self.settings)
+        RecordedSeries::new(selected, &self.settings)
     }
 
     /// Returns how often a series was dropped at the limit.

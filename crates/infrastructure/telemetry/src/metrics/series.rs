@@ -122,6 +122,28 @@ impl SeriesIdentity {
 }
 
 impl Counts {
+    /// Returns the number of events counted.
+    pub(super) fn total(&self) -> u64 {
+        match self {
+            Self::Exchanges { exchanges, .. } | Self::Plain(exchanges) => {
+                exchanges.buckets.iter().map(LocalCounter::value).sum()
+            }
+            Self::Headers { count, .. }
+            | Self::Tls { count, .. }
+            | Self::Retries(count)
+            | Self::Reason { count, .. } => count.value(),
+        }
+    }
+
+    pub(super) fn exchanges(&self) -> Option<&ExchangeCounters> {
+        match self {
+            Self::Exchanges { exchanges, .. } | Self::Plain(exchanges) => Some(exchanges),
+            Self::Headers { .. } | Self::Tls { .. } | Self::Retries(_) | Self::Reason { .. } => {
+                None
+            }
+        }
+    }
+
     /// Counts an exchange.
     pub(super) fn record(&self, time: BucketedDuration, bytes: (u64, u64)) {
         match self {

@@ -45,7 +45,11 @@ fn turn(headers: &HeaderList) -> RequestMeasurement<'_> {
 }
 
 fn page(registry: &MetricsRegistry, reader: &MetricsReader) -> String {
-    PrometheusExposition::new(registry.collect(reader, &ALL), &BUCKETS, &BUCKETS).into_text()
+    exposition(registry, reader).into_text()
+}
+
+fn exposition(registry: &MetricsRegistry, reader: &MetricsReader) -> PrometheusExposition {
+    PrometheusExposition::new(Some(registry.select(reader, &ALL)), Vec::new(), &BUCKETS, &BUCKETS)
 }
 
 fn read(registry: &MetricsRegistry, reader: &MetricsReader) -> PrometheusScrape {
@@ -341,8 +345,9 @@ fn header_labels_apply_only_to_request_counters() {
     assert_eq!(page.sum("traefik_entrypoint_requests_bytes_total", &labels), 0.0);
     let without =
         registry.collect(&reader, &MetricSelection { includes_header_labels: false, ..ALL });
-    let without =
-        PrometheusScrape::parse(&PrometheusExposition::new(without, &BUCKETS, &[]).into_text());
+    let without = PrometheusScrape::parse(
+        &PrometheusExposition::new(None, without, &BUCKETS, &[]).into_text(),
+    );
     assert_eq!(without.expect("a page").sum("traefik_entrypoint_requests_total", &[]), 3.0);
 }
 
@@ -396,11 +401,32 @@ fn chunked_exposition_equals_full_output() {
         recorder.record_service(&"s@file".into(), &RequestMeasurement { code, ..turn(&headers) });
     }
     let whole = page(&registry, &reader);
-    let mut pieces = PrometheusExposition::new(registry.collect(&reader, &ALL), &BUCKETS, &BUCKETS);
+    let mut pieces = exposition(&registry, &reader);
     let mut joined = String::new();
     while let Some(piece) = pieces.next_chunk(100) {
         assert!(piece.len() < 1500);
         joined.push_str(&piece);
     }
     assert_eq!(joined, whole);
+}
+
+#[test]
+fn exposition_copies_no_counters_and_sums_the_workers_when_it_reaches_a_sample() {
+    let registry = MetricsRegistry::new(settings());
+    let (reader, headers) = (registry.register_reader(), HeaderList::new());
+    let mut recorders = [registry.new_recorder(), registry.new_recorder()];
+    let mut record = || {
+        for (recorder, names) in recorders.iter_mut().zip([["a", "b"], ["b", "a"]]) {
+            for name in names {
+                recorder.record_service(&name.into(), &turn(&headers));
+            }
+        }
+    };
+    record();
+    let exposition = exposition(&registry, &reader);
+    record();
+    let text = exposition.into_text();
+    let totals = text.lines().filter(|line| line.starts_with("traefik_service_requests_total"));
+    let values = totals.filter_map(|line| line.split("service=").nth(1));
+    assert_eq!(Vec::from_iter(values), ["\"a\"} 4", "\"b\"} 4"]);
 }
