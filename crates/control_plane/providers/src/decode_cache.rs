@@ -7,18 +7,18 @@ use config::decode_dynamic::DecodedConfig;
 
 /// A cache of decoded labels by name, with their inputs. Unchanged entries keep the same
 /// allocation.
-pub(crate) struct DecodeCache<B> {
-    previous: HashMap<String, (B, Arc<DecodedConfig>)>,
-    current: HashMap<String, (B, Arc<DecodedConfig>)>,
+pub(crate) struct DecodeCache<B, T = DecodedConfig> {
+    previous: HashMap<String, (B, Arc<T>)>,
+    current: HashMap<String, (B, Arc<T>)>,
 }
 
-impl<B> Default for DecodeCache<B> {
+impl<B, T> Default for DecodeCache<B, T> {
     fn default() -> Self {
         Self { previous: HashMap::new(), current: HashMap::new() }
     }
 }
 
-impl<B: PartialEq> DecodeCache<B> {
+impl<B: PartialEq, T> DecodeCache<B, T> {
     /// Starts a new generation. Entries that it does not use are evicted.
     pub(crate) fn next_generation(self) -> Self {
         Self { previous: self.current, current: HashMap::new() }
@@ -34,8 +34,8 @@ impl<B: PartialEq> DecodeCache<B> {
         &mut self,
         name: &str,
         inputs: B,
-        decode: impl FnOnce(&B) -> DecodedConfig,
-    ) -> Arc<DecodedConfig> {
+        decode: impl FnOnce(&B) -> T,
+    ) -> Arc<T> {
         let content = match self.previous.remove(name) {
             Some((known, content)) if known == inputs => content,
             _ => Arc::new(decode(&inputs)),

@@ -1,6 +1,6 @@
 //! The container model of Docker's list API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 
 use provider_api::ContainerPhase;
@@ -106,6 +106,20 @@ pub(super) enum NetworkMode<'a> {
     Host,
     /// Shares the network of the container with this ID or name.
     Of(&'a str),
+}
+
+/// The containers of a list, by ID and by name.
+pub(super) struct ContainerIndex<'a>(HashMap<&'a str, &'a Container>);
+
+impl<'a> ContainerIndex<'a> {
+    pub(super) fn new(list: &'a [Container]) -> Self {
+        // The first container in the list wins.
+        Self(list.iter().rev().flat_map(|it| [(&*it.id, it), (it.name(), it)]).collect())
+    }
+
+    pub(super) fn find(&self, id_or_name: &str) -> Option<&'a Container> {
+        self.0.get(id_or_name).copied()
+    }
 }
 
 impl Container {
@@ -240,10 +254,6 @@ impl Container {
             "host" => NetworkMode::Host,
             mode => mode.strip_prefix("container:").map_or(NetworkMode::Own, NetworkMode::Of),
         }
-    }
-
-    pub(super) fn matches_id_or_name(&self, id_or_name: &str) -> bool {
-        self.id == id_or_name || self.name() == id_or_name
     }
 
     /// Returns its addresses, sorted by network name.

@@ -7,7 +7,8 @@ use std::{fs, io};
 use config::Diagnostic;
 use util::shell;
 
-use super::container::{Container, NetworkMode};
+use super::container::{Container, ContainerIndex, NetworkMode};
+use super::network_survey::NetworkSurvey;
 use crate::label_routes::{AddressResolver, PortProtocol};
 
 /// The selected address of a container.
@@ -46,6 +47,17 @@ pub(crate) struct NetworkAddress<'a> {
     pub(crate) prefix_len: u8,
 }
 
+impl NetworkAddress<'_> {
+    /// Returns the bits of the address that name its subnet.
+    pub(super) fn prefix(self) -> u128 {
+        let (bits, size) = match self.ip {
+            IpAddr::V4(address) => (address.to_bits().into(), 32_u8),
+            IpAddr::V6(address) => (address.to_bits(), 128),
+        };
+        bits.unbounded_shr(size.saturating_sub(self.prefix_len).into())
+    }
+}
+
 /// The proxy's own network environment.
 pub(crate) trait LocalNetworks {
     /// Returns `true` if the proxy has an address in the same network.
@@ -67,19 +79,19 @@ pub(crate) trait LocalNetworks {
 /// the diagnostic reports any problem with it.
 pub(super) fn select_address(
     container: &Container,
-    all: &[Container],
+    all: &ContainerIndex<'_>,
     network: &str,
     uses_published_ports: bool,
-    local_networks: &dyn LocalNetworks,
+    survey: &NetworkSurvey<'_>,
 ) -> (ContainerAddress, Option<Diagnostic>) {
     let (ip, finding) = match container.network_mode() {
-        NetworkMode::Host => (Ok(local_networks.host_address()), None),
-        NetworkMode::Own => select_container_ip(container, all, network, local_networks),
-        NetworkMode::Of(other) => match all.iter().find(|one| one.matches_id_or_name(other)) {
+        NetworkMode::Host => (Ok(survey.host_address()), None),
+        NetworkMode::Own => select_container_ip(container, network, survey),
+        NetworkMode::Of(other) => match all.find(other) {
             Some(other) if other.network_mode() == NetworkMode::Host => {
-                (Ok(local_networks.host_address()), None)
+                (Ok(survey.host_address()), None)
             }
-            Some(other) => select_container_ip(other, all, network, local_networks),
+            Some(other) => select_container_ip(other, network, survey),
             None => (
                 Err(format!("it uses the network of container {other}, which no longer exists")),
                 None,
@@ -91,16 +103,14 @@ pub(super) fn select_address(
 
 fn select_container_ip(
     container: &Container,
-    all: &[Container],
     network_name: &str,
-    local_networks: &dyn LocalNetworks,
+    survey: &NetworkSurvey<'_>,
 ) -> (Result<IpAddr, String>, Option<Diagnostic>) {
     select_network_address(
         &container.addresses(),
         network_name,
-        local_networks,
+        survey,
         &NetworkHints {
-            all_addresses: &|| all.iter().flat_map(Container::addresses).collect(),
             proxy_connect_command: &|network| {
                 format!("docker network connect {} NAME-OF-THE-PROXY", shell::quote(network))
             },
@@ -114,8 +124,6 @@ fn select_container_ip(
 
 /// Builds hints on how to connect the proxy and a server to the same network.
 pub(crate) struct NetworkHints<'a> {
-    /// Returns the addresses of all containers, which reveal the existing networks.
-    pub(crate) all_addresses: &'a dyn Fn() -> Vec<NetworkAddress<'a>>,
     /// Returns the command that connects the proxy to a network.
     pub(crate) proxy_connect_command: &'a dyn Fn(&str) -> String,
     /// Returns the command that connects the server to a network.
@@ -126,22 +134,20 @@ pub(crate) struct NetworkHints<'a> {
 pub(crate) fn select_network_address(
     addresses: &[NetworkAddress<'_>],
     network_name: &str,
-    local_networks: &dyn LocalNetworks,
+    survey: &NetworkSurvey<'_>,
     hints: &NetworkHints<'_>,
 ) -> (Result<IpAddr, String>, Option<Diagnostic>) {
     let named = find_network(addresses, network_name);
     // Traefik: picks a random network on each read.
-    let shared =
-        || addresses.iter().copied().find(|address| local_networks.shares_network(*address));
+    let shared = || addresses.iter().copied().find(|address| survey.shares_network(*address));
     let chosen = named.or_else(shared).or_else(|| addresses.first().copied());
-    let is_far = |chosen: NetworkAddress<'_>| {
-        local_networks.is_in_container() && !local_networks.shares_network(chosen)
-    };
+    let is_far =
+        |chosen: NetworkAddress<'_>| survey.is_in_container() && !survey.shares_network(chosen);
     let is_far = chosen.is_some_and(is_far);
     let finding = match named {
         _ if network_name.is_empty() => None,
         Some(named) if named.network == network_name => None,
-        _ => Some(wrong_network_diagnostic(network_name, addresses, named, hints, is_far)),
+        _ => Some(wrong_network_diagnostic(network_name, addresses, named, survey, hints, is_far)),
     };
     let Some(chosen) = chosen else {
         return (Err("it has no address in any network".to_owned()), finding);
@@ -161,15 +167,14 @@ fn wrong_network_diagnostic(
     network_name: &str,
     addresses: &[NetworkAddress<'_>],
     named: Option<NetworkAddress<'_>>,
+    survey: &NetworkSurvey<'_>,
     hints: &NetworkHints<'_>,
     is_far: bool,
 ) -> Diagnostic {
     let names: Vec<&str> = addresses.iter().map(|address| address.network).collect();
     let names = names.join(", ");
     let message = format!("it is not in the network {network_name:?}, but in {names}");
-    let others = (hints.all_addresses)();
-    let known = self::find_network(&others, network_name).map(|known| known.network);
-    let (code, message, hint) = match (named, known) {
+    let (code, message, hint) = match (named, survey.find_network(network_name)) {
         (Some(named), _) => {
             let hint = format!(
                 "{:?} is used; Compose prefixes network names with the project name",
@@ -258,14 +263,9 @@ fn source_address_for(ip: IpAddr) -> io::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
-fn have_same_prefix(one: IpAddr, other: IpAddr, length: u8) -> bool {
-    let bits = |address| match address {
-        IpAddr::V4(address) => (u128::from(address.to_bits()) << 96, 32),
-        IpAddr::V6(address) => (address.to_bits(), 128),
-    };
-    let ((one, size), (other, other_size)) = (bits(one), bits(other));
-    let rest = 128 - u32::from(length.min(size));
-    size == other_size && (length == 0 || one >> rest == other >> rest)
+fn have_same_prefix(one: IpAddr, other: IpAddr, prefix_len: u8) -> bool {
+    let prefix = |ip| NetworkAddress { network: "", ip, prefix_len }.prefix();
+    one.is_ipv6() == other.is_ipv6() && prefix(one) == prefix(other)
 }
 
 /// The discard port (RFC 863).

@@ -4,7 +4,7 @@ use provider_api::{FailedInstance, InstanceFailure};
 
 use super::container::Container;
 use super::histories::RemovedContainer;
-use super::{ContainerInputs, ContainerTranslator, Exposure};
+use super::{ContainerInputs, ContainerTranslator};
 
 impl ContainerTranslator<'_> {
     pub(super) fn failed_instances(&mut self) -> Vec<FailedInstance> {
@@ -62,6 +62,6 @@ impl ContainerTranslator<'_> {
 
     /// Returns `false` if labels or constraints exclude a container from this provider.
     fn is_selected(&self, container: &Container) -> bool {
-        !matches!(self.determine_exposure(container, "", &mut Vec::new()), Exposure::Never)
+        self.select(container, "").labels.is_some()
     }
 }

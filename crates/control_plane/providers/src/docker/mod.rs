@@ -14,6 +14,7 @@ mod failures;
 mod histories;
 mod hostname_limit;
 pub(crate) mod hosts;
+pub(crate) mod network_survey;
 mod podman_inspect;
 mod podman_stops;
 mod published_ports;
@@ -24,6 +25,7 @@ mod stopping;
 mod tests;
 mod watcher;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,13 +41,14 @@ use serde::Deserialize;
 use template::TemplateData;
 use tokio::time::Instant;
 
-use self::container::{Container, NetworkMode};
+use self::container::{Container, ContainerIndex, NetworkMode};
 use self::container_address::{
     ContainerAddress, LocalNetworks, Server, SystemNetworks, select_address,
 };
 use self::daemon::{DaemonSettings, DockerClient};
 use self::histories::ContainerHistories;
 use self::hosts::NamedHost;
+use self::network_survey::NetworkSurvey;
 use self::published_ports::PublishedPorts;
 use self::skipped_containers::SkippedContainers;
 use self::stopping::StoppingContainers;
@@ -116,6 +119,8 @@ struct ContainerTranslator<'a> {
     stopping: StoppingContainers,
     /// Decoded configuration, cached by container name.
     cache: DecodeCache<ContainerInputs>,
+    /// Cached by container name, with the labels that they were read from.
+    selections: DecodeCache<BTreeMap<String, String>, Selection>,
     skipped: SkippedContainers,
     histories: ContainerHistories,
     failure_cache: DecodeCache<ContainerInputs>,
@@ -134,14 +139,20 @@ struct ContainerInputs {
     has_own_routes: bool,
 }
 
-/// Whether a container is exposed.
+/// Whether its labels and the constraints give a container to this provider.
+struct Selection {
+    /// `None` if they exclude it.
+    labels: Option<DockerLabels>,
+    diagnostics: Vec<Diagnostic>,
+}
+
+/// Whether a selected container is exposed.
 enum Exposure {
     Now(Box<ContainerInputs>),
     /// It is stopping. If it was exposed, what does not need its servers stays.
     Stopping(Box<ContainerInputs>),
     /// It would be if it were running and healthy. Holds the reason.
     NotNow(String),
-    Never,
 }
 
 /// The provider-specific labels.
@@ -173,6 +184,7 @@ impl<'a> ContainerTranslator<'a> {
             containers: Vec::new(),
             stopping: StoppingContainers::default(),
             cache: DecodeCache::default(),
+            selections: DecodeCache::default(),
             skipped: SkippedContainers::default(),
             histories: ContainerHistories::default(),
             failure_cache: DecodeCache::default(),
@@ -190,17 +202,24 @@ impl<'a> ContainerTranslator<'a> {
             ..UnmergedProviderConfig::default()
         };
         let mut absences = Vec::new();
+        let mut selections = std::mem::take(&mut self.selections).next_generation();
+        let index = ContainerIndex::new(&self.containers);
+        let addresses = || self.containers.iter().flat_map(Container::addresses).collect();
+        let survey = NetworkSurvey::new(self.local_networks, addresses);
         for container in &self.containers {
             let origin = format!("{}, label", self.describe(container));
             let name = container.name();
-            let exposure = self.determine_exposure(container, &origin, &mut delivery.diagnostics);
+            let select = |_: &_| self.select(container, &origin);
+            let selection = selections.get_or_decode(name, container.labels.clone(), select);
+            delivery.diagnostics.extend_from_slice(&selection.diagnostics);
+            let Some(labels) = &selection.labels else { continue };
+            let exposure = self.determine_exposure(container, labels, &index, &survey);
             let (inputs, skip_reason) = match exposure {
                 Exposure::Now(inputs) => (Some(*inputs), None),
                 Exposure::Stopping(inputs) => {
                     (kept.was_used(name).then_some(*inputs), Some("it is stopping".to_owned()))
                 }
                 Exposure::NotNow(reason) => (None, Some(reason)),
-                Exposure::Never => continue,
             };
             let content = inputs.map(|inputs| {
                 kept.get_or_decode(name, inputs, |inputs| self.decode(inputs, &origin))
@@ -218,7 +237,8 @@ impl<'a> ContainerTranslator<'a> {
             }
             delivery.add_instance(name, &container.service_name(), content);
         }
-        self.cache = kept;
+        drop(survey);
+        (self.cache, self.selections) = (kept, selections);
         for (container, reason) in self.skipped.update(absences) {
             let host = self.host.map(|host| host.name);
             tracing::info!(host, container, reason, "not routing to container");
@@ -227,24 +247,33 @@ impl<'a> ContainerTranslator<'a> {
         delivery
     }
 
-    /// Determines whether a container is exposed, and its address.
-    fn determine_exposure(
-        &self,
-        container: &Container,
-        origin: &str,
-        diagnostics: &mut Vec<Diagnostic>,
-    ) -> Exposure {
+    /// Decodes the labels that decide whether and how this provider takes a container.
+    fn select(&self, container: &Container, origin: &str) -> Selection {
         let pairs = container.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let labels = Labels::new(origin, "traefik", pairs);
+        let (labels, mut diagnostics) = (Labels::new(origin, "traefik", pairs), Vec::new());
         if container.is_one_off()
-            || !label_routes::is_enabled(&labels, self.settings.exposed_by_default, diagnostics)
+            || !label_routes::is_enabled(
+                &labels,
+                self.settings.exposed_by_default,
+                &mut diagnostics,
+            )
             || !self.constraints.matches_labels(&container.labels)
         {
-            return Exposure::Never;
+            return Selection { labels: None, diagnostics };
         }
         let others = labels.decode_settings::<ProviderLabels>();
         diagnostics.extend(others.diagnostics);
-        let ProviderLabels { docker } = others.value.unwrap_or_default();
+        Selection { labels: Some(others.value.unwrap_or_default().docker), diagnostics }
+    }
+
+    /// Determines whether a selected container is exposed, and its address.
+    fn determine_exposure(
+        &self,
+        container: &Container,
+        docker: &DockerLabels,
+        all: &ContainerIndex<'_>,
+        survey: &NetworkSurvey<'_>,
+    ) -> Exposure {
         let is_stopping = self.stopping.contains(container);
         let is_running = container.is_running() && !is_stopping;
         // The proxy's own container counts as healthy: its dashboard and its middlewares need not
@@ -268,21 +297,15 @@ impl<'a> ContainerTranslator<'a> {
             return Exposure::Now(Box::new(ContainerInputs {
                 container: container.clone(),
                 address: None,
-                published_ports: is_ready
-                    .then(|| PublishedPorts::new(host, container, &self.containers)),
+                published_ports: is_ready.then(|| PublishedPorts::new(host, container, all)),
                 diagnostic: None,
                 has_own_routes: true,
             }));
         }
         let network = [&docker.network, &self.settings.network];
         let network = network.into_iter().find(|name| !name.is_empty()).map_or("", String::as_str);
-        let (reach, finding) = select_address(
-            container,
-            &self.containers,
-            network,
-            self.settings.use_bind_port_ip,
-            self.local_networks,
-        );
+        let (reach, finding) =
+            select_address(container, all, network, self.settings.use_bind_port_ip, survey);
         let finding = finding.filter(|_| is_ready).map(|finding| {
             let place = SourceLocation::without_line(self.describe(container));
             finding.with_location(Some(place))

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use util::{is_loopback_host, join_host_port};
 
-use super::container::{Container, NetworkMode};
+use super::container::{Container, ContainerIndex, NetworkMode};
 use crate::label_routes::{AddressResolver, PortProtocol};
 
 /// A container as a server at its host's address. The daemon chooses only the port.
@@ -17,9 +17,9 @@ pub(super) struct PublishedPorts {
 }
 
 impl PublishedPorts {
-    pub(super) fn new(host: &str, container: &Container, all: &[Container]) -> Self {
+    pub(super) fn new(host: &str, container: &Container, all: &ContainerIndex<'_>) -> Self {
         let shared = match container.network_mode() {
-            NetworkMode::Of(name) => all.iter().find(|other| other.matches_id_or_name(name)),
+            NetworkMode::Of(name) => all.find(name),
             NetworkMode::Own | NetworkMode::Host => None,
         };
         Self { host: host.to_owned(), network_owner: shared.unwrap_or(container).clone() }

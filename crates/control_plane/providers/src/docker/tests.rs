@@ -1,4 +1,5 @@
 mod against_mock_daemon;
+mod many_containers;
 mod named_hosts;
 
 use std::net::IpAddr;

@@ -7,7 +7,7 @@ use provider_api::{ConfigFragment, FailedInstance, InstanceFailure};
 use serde_json::json;
 
 use super::service::{Service, Task};
-use super::{Cluster, ServiceInputs, SwarmTranslator};
+use super::{Cluster, ClusterIndex, ServiceInputs, SwarmTranslator};
 use crate::docker::daemon::DockerClient;
 
 /// The services that lack tasks, by ID, each with its failed tasks, oldest first.
@@ -62,9 +62,10 @@ pub(super) async fn fetch_all_tasks(daemon: &DockerClient, service_ids: &[&Strin
 impl SwarmTranslator<'_> {
     pub(super) fn failed_instances(
         &mut self,
-        cluster: &Cluster,
+        index: &ClusterIndex<'_>,
         sources: &[ConfigFragment],
     ) -> Vec<FailedInstance> {
+        let cluster = index.cluster;
         self.remember_served(cluster, sources);
         let failure = |service: &Service| {
             let failed = cluster.shortages.get(&service.id)?;
@@ -72,7 +73,7 @@ impl SwarmTranslator<'_> {
             let last = failed.iter().rfind(|task| served.is_none_or(|it| it.is_current(task)));
             let name = service.name().to_owned();
             let origin = format!("service {name}, label");
-            let inputs = self.collect_inputs(service, cluster, &origin, &mut Vec::new())?;
+            let inputs = self.collect_inputs(service, index, &origin, &mut Vec::new())?;
             let inputs =
                 ServiceInputs { addresses: Ok(Vec::new()), has_own_routes: true, ..inputs };
             let kind = match last.is_some() && served.is_some() {

@@ -35,6 +35,7 @@ use crate::docker::container_address::{
     LocalNetworks, NetworkAddress, NetworkHints, SystemNetworks, select_network_address,
 };
 use crate::docker::daemon::{DaemonSettings, DockerClient};
+use crate::docker::network_survey::NetworkSurvey;
 use crate::label_routes::{self, AddressResolver, DefaultRule, LabeledWorkload, PortProtocol};
 use crate::remote_source::{RemoteSource, unreachable_diagnostic, watch_source};
 use crate::stopping_routes::remove_own_routes;
@@ -224,6 +225,25 @@ impl Cluster {
     }
 }
 
+/// The lookups of one translation, so that no service needs a scan of all tasks.
+struct ClusterIndex<'a> {
+    cluster: &'a Cluster,
+    /// By service ID, oldest first.
+    tasks_by_service: HashMap<&'a str, Vec<&'a Task>>,
+    survey: NetworkSurvey<'a>,
+}
+
+impl<'a> ClusterIndex<'a> {
+    fn new(cluster: &'a Cluster, local_networks: &'a dyn LocalNetworks) -> Self {
+        let mut tasks_by_service = HashMap::<_, Vec<_>>::new();
+        for task in &cluster.tasks {
+            tasks_by_service.entry(&*task.service).or_default().push(task);
+        }
+        let addresses = || cluster.tasks.iter().flat_map(Task::addresses).collect();
+        Self { cluster, tasks_by_service, survey: NetworkSurvey::new(local_networks, addresses) }
+    }
+}
+
 /// The lists of services, tasks and networks, as the API returns them.
 pub(crate) struct SwarmLists {
     pub(crate) services: serde_json::Value,
@@ -306,9 +326,10 @@ impl<'a> SwarmTranslator<'a> {
             duplicate_policy: DuplicateNamePolicy::Replicas,
             ..UnmergedProviderConfig::default()
         };
+        let index = ClusterIndex::new(cluster, self.local_networks);
         for service in &cluster.services {
             let origin = format!("service {}, label", service.name());
-            let inputs = self.collect_inputs(service, cluster, &origin, &mut delivery.diagnostics);
+            let inputs = self.collect_inputs(service, &index, &origin, &mut delivery.diagnostics);
             let Some(inputs) = inputs else { continue };
             if cluster.stopping.contains(&service.id) {
                 delivery.stopping_sources.insert(service.name().into());
@@ -322,7 +343,7 @@ impl<'a> SwarmTranslator<'a> {
                 .push(ConfigFragment { name: service.name().into(), content: Ok(content) });
         }
         self.cache = kept;
-        delivery.failed_instances = Some(self.failed_instances(cluster, &delivery.sources));
+        delivery.failed_instances = Some(self.failed_instances(&index, &delivery.sources));
         delivery
     }
 
@@ -330,7 +351,7 @@ impl<'a> SwarmTranslator<'a> {
     fn collect_inputs(
         &self,
         service: &Service,
-        cluster: &Cluster,
+        ClusterIndex { cluster, tasks_by_service, survey }: &ClusterIndex<'_>,
         origin: &str,
         diagnostics: &mut Vec<Diagnostic>,
     ) -> Option<ServiceInputs> {
@@ -367,13 +388,11 @@ impl<'a> SwarmTranslator<'a> {
             format!("docker service update --network-add {network} {}", shell::quote(name))
         };
         let joining = NetworkHints {
-            all_addresses: &|| cluster.tasks.iter().flat_map(Task::addresses).collect(),
             proxy_connect_command: &|network| join(network, "NAME-OF-THE-PROXY"),
             server_connect_command: &|network| join(network, service.name()),
         };
         let mut address = |attached: &[NetworkAddress<'_>]| {
-            let (ip, finding) =
-                select_network_address(attached, network, self.local_networks, &joining);
+            let (ip, finding) = select_network_address(attached, network, survey, &joining);
             let finding = finding.map(|finding| finding.with_location(place()));
             findings.extend(finding.filter(|finding| !findings.contains(finding)));
             ip
@@ -381,7 +400,7 @@ impl<'a> SwarmTranslator<'a> {
         let found: Vec<Result<IpAddr, String>> = if wants_virtual {
             vec![address(&service.virtual_addresses(&cluster.networks))]
         } else {
-            let tasks = cluster.tasks.iter().filter(|task| task.service == service.id);
+            let tasks = tasks_by_service.get(&*service.id).into_iter().flatten().copied();
             let node = |task: &Task| {
                 cluster.nodes.iter().find(|node| task.uses_host_network() && node.id == task.node)
             };
