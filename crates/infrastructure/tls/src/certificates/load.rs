@@ -3,25 +3,29 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use config::dynamic::{GeneratedCertificate, TlsCertificate, TlsConfiguration, TlsStore};
 
 use crate::certificate::{Digest, PemPair};
 use crate::host_map::{canonical_name, parent_domain, wildcard_parent};
 use crate::pem_source::PemSource;
-use crate::{Certificate, DiagnosticSubject, TlsDiagnostic};
+use crate::{Certificate, DiagnosticSubject, Error, TlsDiagnostic};
 
 use super::directory;
 use super::index::CertificateIndex;
+use super::loaded_files::{FilePairVersion, LoadedFiles};
 use super::self_signed::SelfSignedCertificate;
 use super::{CertificateStore, DefaultCertificate, Entry};
 
+/// `now` is a Unix time.
 pub(super) fn load(
     config: &TlsConfiguration,
     previous: Option<&Arc<CertificateStore>>,
+    now: Duration,
 ) -> (Arc<CertificateStore>, Vec<TlsDiagnostic>) {
-    let mut loader = Loader::new(previous.map(Arc::as_ref));
+    let mut loader = Loader::new(previous.map(Arc::as_ref), now);
     let mut entries = Vec::with_capacity(config.certificates.len());
     for (position, configured) in config.certificates.iter().enumerate() {
         let subject = DiagnosticSubject::Certificate(position);
@@ -69,6 +73,7 @@ pub(super) fn load(
     if let Some(previous) = previous
         && previous.has_same_contents(&entries, &default_certificate, &files)
     {
+        *previous.loaded_files.lock().unwrap_or_else(PoisonError::into_inner) = loader.loaded_files;
         return (Arc::clone(previous), problems);
     }
     let (challenge_index, _) = build_index(&entries, |entry| entry.is_challenge);
@@ -79,6 +84,7 @@ pub(super) fn load(
             served_index,
             challenge_index,
             files,
+            loaded_files: Mutex::new(loader.loaded_files),
         }),
         problems,
     )
@@ -109,15 +115,21 @@ struct Loader<'a> {
     previous_by_digest: HashMap<&'a Digest, &'a Arc<Certificate>>,
     /// The same certificates, by path.
     previous_by_path: HashMap<&'a str, &'a Arc<Certificate>>,
+    previous: Option<&'a CertificateStore>,
+    now: Duration,
+    loaded_files: LoadedFiles,
     files: BTreeSet<PathBuf>,
     diagnostics: Vec<TlsDiagnostic>,
 }
 
 impl<'a> Loader<'a> {
-    fn new(previous: Option<&'a CertificateStore>) -> Self {
+    fn new(previous: Option<&'a CertificateStore>, now: Duration) -> Self {
         let mut loader = Self {
             previous_by_digest: HashMap::new(),
             previous_by_path: HashMap::new(),
+            previous,
+            now,
+            loaded_files: LoadedFiles::new(),
             files: BTreeSet::new(),
             diagnostics: Vec::new(),
         };
@@ -150,13 +162,7 @@ impl<'a> Loader<'a> {
             let path = PemSource::new(setting).path().filter(|path| !path.as_os_str().is_empty());
             self.files.extend(path.map(PathBuf::from));
         }
-        let loaded = PemPair::read(cert, key).and_then(|pair| {
-            match self.previous_by_digest.get(&pair.digest()) {
-                Some(known) => Ok(Arc::clone(known)),
-                None => pair.parse().map(Arc::new),
-            }
-        });
-        match loaded {
+        match self.reuse_or_read(cert, key) {
             Ok(certificate) => Some(certificate),
             Err(error) => {
                 let kept =
@@ -171,6 +177,28 @@ impl<'a> Loader<'a> {
                 kept
             }
         }
+    }
+
+    /// Reads files only if their metadata has changed, and parses only new content.
+    fn reuse_or_read(&mut self, cert: &str, key: &str) -> Result<Arc<Certificate>, Error> {
+        // Before the read, so that the next load sees a change in between.
+        let version = FilePairVersion::read(cert, key, self.now);
+        let unchanged = self.previous.zip(version.as_ref()).and_then(|(previous, version)| {
+            let known = previous.loaded_files.lock().unwrap_or_else(PoisonError::into_inner);
+            known.get(version).cloned()
+        });
+        let certificate = match unchanged {
+            Some(certificate) => certificate,
+            None => {
+                let pair = PemPair::read(cert, key)?;
+                match self.previous_by_digest.get(&pair.digest()) {
+                    Some(known) => Arc::clone(known),
+                    None => Arc::new(pair.parse()?),
+                }
+            }
+        };
+        self.loaded_files.extend(version.map(|version| (version, Arc::clone(&certificate))));
+        Ok(certificate)
     }
 
     fn load_default(&mut self, store: Option<&TlsStore>, entries: &[Entry]) -> DefaultCertificate {

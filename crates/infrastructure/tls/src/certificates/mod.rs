@@ -3,13 +3,15 @@
 mod directory;
 mod index;
 mod load;
+mod loaded_files;
 mod self_signed;
 #[cfg(test)]
 mod tests;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use config::dynamic::TlsConfiguration;
 use rustls::SignatureScheme;
@@ -19,6 +21,7 @@ use crate::host_map::{canonical_name, parse_reverse_dns_name};
 use crate::{Certificate, TlsDiagnostic};
 
 use self::index::CertificateIndex;
+use self::loaded_files::LoadedFiles;
 pub(crate) use self::self_signed::GENERATED_NAME_SUFFIX;
 use self::self_signed::SelfSignedCertificate;
 
@@ -38,6 +41,8 @@ pub struct CertificateStore {
     /// The `acme-tls/1` store: TLS-ALPN-01 challenge certificates (RFC 8737).
     challenge_index: CertificateIndex,
     files: Vec<PathBuf>,
+    /// Only for the next load, which replaces it if it returns this store again.
+    loaded_files: Mutex<LoadedFiles>,
 }
 
 /// A configured certificate.
@@ -68,14 +73,14 @@ enum DefaultCertificate {
 impl CertificateStore {
     /// Loads all certificates of a configuration.
     ///
-    /// Unchanged certificates are reused from `previous` without parsing. If nothing changed,
-    /// `previous` itself is returned. A file that became unusable keeps its last known good
-    /// certificate. Takes linear time, and blocks on file reads.
+    /// Unchanged certificates are reused from `previous` without parsing, and their files are not
+    /// read. If nothing changed, `previous` itself is returned. A file that became unusable keeps
+    /// its last known good certificate. Takes linear time, and blocks on the file system.
     pub fn load(
         config: &TlsConfiguration,
         previous: Option<&Arc<Self>>,
     ) -> (Arc<Self>, Vec<TlsDiagnostic>) {
-        load::load(config, previous)
+        load::load(config, previous, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
     }
 
     /// Returns the certificates that are served by name, in configuration order. Includes

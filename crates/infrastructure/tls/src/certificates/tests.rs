@@ -1,3 +1,5 @@
+mod unchanged_files;
+
 use std::collections::BTreeMap;
 use std::time::Instant;
 
