@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
-use tokio::time::{sleep_until, timeout_at};
+use tokio::time::{sleep, sleep_until, timeout_at};
 use util::memory_pressure::MemoryPressure;
 
 use crate::coarse_clock::TICK;
@@ -17,8 +17,9 @@ pub(crate) async fn run(worker: &Worker) {
     let mut cpu_time = thread_cpu_time();
     let mut is_busy = false;
     loop {
-        wait_for_tick(worker, swept_at, is_busy).await;
+        let due_at = wait_for_tick(worker, swept_at, is_busy).await;
         worker.clock.tick();
+        read_arrived_data(worker.clock.now().saturating_duration_since(due_at)).await;
         while worker.clock.wake_expired() {
             tokio::task::yield_now().await;
         }
@@ -58,8 +59,9 @@ pub(crate) async fn run(worker: &Worker) {
     }
 }
 
-/// Sleeps until a deadline or maintenance is due, or for one tick after any other work.
-async fn wait_for_tick(worker: &Worker, swept_at: Instant, is_busy: bool) {
+/// Sleeps until a deadline or maintenance is due, or for one tick after any other work. Returns
+/// when it meant to wake up.
+async fn wait_for_tick(worker: &Worker, swept_at: Instant, is_busy: bool) -> Instant {
     let earliest = worker.clock.now() + TICK;
     let needs_sweep = is_busy
         || worker.index == 0
@@ -75,10 +77,23 @@ async fn wait_for_tick(worker: &Worker, swept_at: Instant, is_busy: bool) {
         worker.observers.has_pending_data().then_some(earliest),
         worker.clock.pause(),
     ];
-    let due_at = deadlines.into_iter().flatten().fold(sweep_at, Instant::min).max(earliest);
+    let mut due_at = deadlines.into_iter().flatten().fold(sweep_at, Instant::min).max(earliest);
     if timeout_at(due_at.into(), worker.clock.wait_until_resumed()).await.is_ok() {
         worker.workers.overload.record_activity();
-        sleep_until(due_at.min(worker.clock.now() + TICK).into()).await;
+        due_at = due_at.min(worker.clock.now() + TICK);
+        sleep_until(due_at.into()).await;
+    }
+    due_at
+}
+
+/// Lets tasks read what has arrived before their deadlines expire. After a pause of the process,
+/// the runtime fires its timers before it learns which sockets are readable.
+async fn read_arrived_data(tick_delay: Duration) {
+    // Resumes after the runtime has polled for I/O.
+    tokio::task::yield_now().await;
+    if tick_delay > TICK {
+        // One poll returns a limited number of sockets, and HTTP/2 data passes through another task.
+        sleep(TICK).await;
     }
 }
 

@@ -190,7 +190,7 @@ impl OutboundHttpClient {
         &self,
         work: impl Future<Output = Result<T, HttpRequestError>>,
     ) -> Result<T, HttpRequestError> {
-        tokio::time::timeout(self.options.timeout, work).await.unwrap_or_else(|_| {
+        io_timeout::timeout(self.options.timeout, work).await.unwrap_or_else(|_| {
             let address = self.base_url.to_string();
             Err(HttpRequestError::Timeout {
                 address,

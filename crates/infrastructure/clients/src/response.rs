@@ -113,7 +113,7 @@ impl ResponseStream {
             let frame = self.body.frame();
             let frame = match self.idle_timeout {
                 None => frame.await,
-                Some(limit) => tokio::time::timeout(limit, frame).await.map_err(|_| {
+                Some(limit) => io_timeout::timeout(limit, frame).await.map_err(|_| {
                     HttpRequestError::Timeout {
                         address: self.address.clone(),
                         phase: "data",

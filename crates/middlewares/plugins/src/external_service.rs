@@ -174,7 +174,7 @@ impl ExternalService {
     ) -> Result<T, ExternalServiceError> {
         let call =
             self.gate.enter(self.is_optional, Instant::now()).ok_or(ExternalServiceError::Late)?;
-        let result = tokio::time::timeout(timeout, future).await;
+        let result = io_timeout::timeout(timeout, future).await;
         let result = result.unwrap_or(Err(ExternalServiceError::Late));
         match &result {
             Err(ExternalServiceError::Late) => call.record_timeout(Instant::now()),

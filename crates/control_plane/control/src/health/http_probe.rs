@@ -16,8 +16,9 @@ use config::dynamic::ServerHealthCheck;
 use config::keyword_enums::HealthCheckMode;
 use http::header::{CONNECTION, HOST, HeaderValue, USER_AGENT};
 use http::{HeaderMap, Request};
+use io_timeout::timeout;
 use routing::{HealthCheck, HttpServersTransport, Server, ServerUrlScheme};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::connector::{ProbeConnection, ProbeConnector};
 use super::{fastcgi_uwsgi, grpc};

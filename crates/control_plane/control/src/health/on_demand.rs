@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use io_timeout::timeout_at;
 use routing::{Endpoint, FailureStage, LoadBalancer, RequestTrend, Server, layer4};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::connector::{ProbeConnector, connect_tcp};
 

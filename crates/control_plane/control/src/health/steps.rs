@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use clients::ResponseStream;
 use http::uri::PathAndQuery;
+use io_timeout::timeout_at;
 use routing::{CheckStep, HealthCheck, ResponseMatcher};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::connector::{ProbeConnection, ProbeConnector};
 use super::http_probe::{BODY_BYTES_MAX, build_request, check_response};

@@ -331,11 +331,8 @@ async fn connect_server(
         send_proxy_header(&mut stream, version, origin.addresses).await?;
     }
     if origin.needs_ssl_request {
-        match tokio::time::timeout(
-            SERVER_HANDSHAKE_TIMEOUT,
-            postgres::send_ssl_request(&mut stream),
-        )
-        .await
+        match io_timeout::timeout(SERVER_HANDSHAKE_TIMEOUT, postgres::send_ssl_request(&mut stream))
+            .await
         {
             Ok(result) => result.map_err(|error| connect_failure(&error))?,
             Err(_) => {

@@ -143,7 +143,7 @@ async fn with_connect_timeout(
 ) -> Result<DialedStream, ProxyError> {
     match timeout {
         None => connecting.await,
-        Some(timeout) => match tokio::time::timeout(timeout, connecting).await {
+        Some(timeout) => match io_timeout::timeout(timeout, connecting).await {
             Ok(connected) => connected,
             Err(_) => Err(connect_failure(&io::ErrorKind::TimedOut.into())),
         },
@@ -195,7 +195,7 @@ pub(crate) async fn handshake_tls(
         ProxyError::before_sending(ReasonCode::TlsVerifyFailed).with_detail(error)
     })?;
     let handshake = net::connect_tls(stream, Arc::clone(config), name);
-    match tokio::time::timeout(SERVER_HANDSHAKE_TIMEOUT, handshake).await {
+    match io_timeout::timeout(SERVER_HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(handshake_failure(&error)),
         Err(_) => Err(ProxyError::before_sending(ReasonCode::ConnectTimeout)

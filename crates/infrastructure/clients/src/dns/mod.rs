@@ -10,9 +10,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use io_timeout::timeout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
 
 pub use self::message::{
     DnsRecordData, DnsRecordType, DnsResponse, SrvRecord, is_response_to, parse_response, put_name,

@@ -152,7 +152,7 @@ impl Inner {
             let server = &self.servers[current % self.servers.len()];
             let part = end.saturating_duration_since(Instant::now()) / tries;
             let login = Login { settings: &self.settings, server, login_name: name, password };
-            let asking = tokio::time::timeout(part, login.run());
+            let asking = io_timeout::timeout(part, login.run());
             let answer =
                 asking.await.unwrap_or_else(|_| Err(AuthServerError("request timed out".into())));
             tries -= 1;
@@ -221,7 +221,7 @@ impl Server {
             }
             Ok(())
         };
-        let result = tokio::time::timeout(settings.timeout, check).await;
+        let result = io_timeout::timeout(settings.timeout, check).await;
         result.unwrap_or_else(|_| Err(server_error("request timed out")))
     }
 

@@ -173,7 +173,7 @@ impl ForwardAuth {
     ) -> Result<HeaderList, Response> {
         let called = {
             let calling = pin!(self.call_auth_server(exchange, request));
-            tokio::time::timeout(TIMEOUT, calling).await
+            io_timeout::timeout(TIMEOUT, calling).await
         };
         let Ok(called) = called else {
             self.log_failure(&format!("no complete response within {TIMEOUT:?}"));

@@ -112,7 +112,7 @@ impl Connection {
             .map_err(|error| error.unwrap_or_else(|| h2::Reason::NO_ERROR.into()))?;
             Ok::<_, h2::Error>((sender, connection))
         };
-        let started = tokio::time::timeout(SETTINGS_TIMEOUT, starting).await;
+        let started = io_timeout::timeout(SETTINGS_TIMEOUT, starting).await;
         let (sender, mut connection) = match started {
             Ok(Ok(started)) => started,
             Ok(Err(error)) => return Err(handshake_failure(&error, &socket.lock())),

@@ -14,12 +14,21 @@ pub(super) struct PingMonitor {
     ping_pong: PingPong,
     timer: Pin<Box<Sleep>>,
     is_awaiting_pong: bool,
+    /// Whether the pong is overdue, and may have arrived without being read.
+    is_in_grace_period: bool,
 }
 
 impl PingMonitor {
     pub(super) fn new(idle_timeout: Duration, ping_timeout: Duration, ping_pong: PingPong) -> Self {
         let timer = Box::pin(tokio::time::sleep(idle_timeout));
-        Self { idle_timeout, ping_timeout, ping_pong, timer, is_awaiting_pong: false }
+        Self {
+            idle_timeout,
+            ping_timeout,
+            ping_pong,
+            timer,
+            is_awaiting_pong: false,
+            is_in_grace_period: false,
+        }
     }
 
     /// Resolves when a ping times out.
@@ -30,16 +39,22 @@ impl PingMonitor {
     ) -> Poll<()> {
         loop {
             if self.is_awaiting_pong && self.ping_pong.poll_pong(context).is_ready() {
-                self.is_awaiting_pong = false;
+                (self.is_awaiting_pong, self.is_in_grace_period) = (false, false);
                 self.timer.as_mut().reset(tokio::time::Instant::now() + self.idle_timeout);
             }
             if self.timer.as_mut().poll(context).is_pending() {
                 return Poll::Pending;
             }
-            if self.is_awaiting_pong {
+            if self.is_in_grace_period {
                 return Poll::Ready(());
             }
             let now = tokio::time::Instant::now();
+            if self.is_awaiting_pong {
+                self.is_in_grace_period = true;
+                let grace_period = io_timeout::grace_period(self.timer.deadline());
+                self.timer.as_mut().reset(now + grace_period);
+                continue;
+            }
             let idle_time = now.into_std().saturating_duration_since(last_read_at);
             if idle_time < self.idle_timeout {
                 self.timer.as_mut().reset(now + (self.idle_timeout - idle_time));
