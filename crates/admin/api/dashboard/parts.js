@@ -98,10 +98,14 @@ function serverSign(server) {
   const has = (condition) => server[condition] || server.conditions?.includes(condition);
   if (server.status === "UP" && has("unreachable")) return ["error", "Unreachable"];
   if (server.status === "UP" && has("ejected")) return ["error", "Ejected"];
+  if (server.status === "UP" && avoidanceReason(server)) return ["warning", "Avoided"];
   if (server.status === "UP" && server.health) return STATES[server.health.state];
   if (isFailing(server)) return ["warning", "Failing"];
   return SERVER_STATUS[server.status] ?? ["idle", String(server.status)];
 }
+/** Why new clients avoid a server on any node, if they do. */
+const avoidanceReason = (server) =>
+  server.conditions?.find((it) => it.startsWith("avoided: "))?.slice("avoided: ".length);
 /** The clients that still use a server or a machine. Empty if there are none. */
 export const remainingClients = ({ requests, connections, stickyClients }) =>
   [
@@ -136,11 +140,12 @@ export function serverRole(server) {
 /** Whether Explain reports a failure for a server that is in rotation. */
 export const isFailing = ({ status, trouble }) => status === "UP" && Boolean(trouble);
 /** Why a server is down and since when, or how its last request failed. */
-export function troubles({ status, outage, lastFailure, health }, isLong) {
+export function troubles({ status, outage, lastFailure, health, conditions }, isLong) {
   if (status === "DOWN" && outage) return `since ${moment(new Date(outage.time))}: ${outage.why}`;
   const isProblem = ["warning", "error"].includes(health?.state);
   if (isProblem && health.node) return [`on ${health.node}: `, ...prose(health.cause)];
   if (isProblem && !health.time) return prose(health.cause);
+  if (avoidanceReason({ conditions })) return avoidanceReason({ conditions });
   if (!lastFailure || (!isLong && !isProblem)) return null;
   return `last failure ${moment(new Date(lastFailure.time))}: ${lastFailure.why}`;
 }

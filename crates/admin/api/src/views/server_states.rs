@@ -180,12 +180,14 @@ impl PoolEntry<'_> {
         let (endpoint, now) = (self.server.endpoint, coarse_now());
         let member = self.pool.member_status(self.index, now);
         let conditions = [("ejected", member.ejected), ("unreachable", member.unreachable)];
+        let conditions = conditions.iter().filter(|it| it.1).map(|it| it.0.to_owned());
+        let avoidance = member.avoided.iter().map(|reason| format!("avoided: {reason}"));
         ServerObservation {
             service: self.service.to_owned(),
             server: redacted_url(self.server.name).into_owned(),
             health: self.server.verdict(Instant::now()),
             last_failure: endpoint.last_failures.failure().map(FailureView::new),
-            conditions: conditions.iter().filter(|it| it.1).map(|it| it.0.to_owned()).collect(),
+            conditions: conditions.chain(avoidance).collect(),
             clients: endpoint.usage(now),
             queue_length: self.pool.reported_queue_length(),
             is_in_rotation: member.remaining.is_none(),

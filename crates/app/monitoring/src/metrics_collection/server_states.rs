@@ -14,6 +14,7 @@ type StateGauge = (&'static str, &'static str, fn(&Endpoint, CoarseInstant) -> b
 const GAUGES: &[StateGauge] = &[
     ("ferrovia_service_server_drained", "1 while an operator has drained a server.", is_drained),
     ("ferrovia_service_server_ejected", "1 while a server is ejected for its errors.", is_ejected),
+    ("ferrovia_service_server_avoided", "1 while new clients avoid a server.", is_avoided),
 ];
 
 /// Reports only the servers that are in a state, because there may be many thousands of others.
@@ -57,4 +58,8 @@ fn is_drained(endpoint: &Endpoint, _: CoarseInstant) -> bool {
 
 fn is_ejected(endpoint: &Endpoint, now: CoarseInstant) -> bool {
     endpoint.health.is_ejected(now)
+}
+
+fn is_avoided(endpoint: &Endpoint, now: CoarseInstant) -> bool {
+    endpoint.responses.is_avoided(now)
 }

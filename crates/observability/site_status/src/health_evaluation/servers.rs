@@ -141,7 +141,9 @@ impl HealthEvaluation<'_> {
         let probe_failure = if is_unreachable {
             Some(verdict.clone())
         } else {
-            check.filter(|result| !result.history.awaits_retry()).map(|it| it.verdict.clone())
+            let failed_check = check.filter(|result| !result.history.awaits_retry());
+            let avoidance = || server.subject.avoidance_problem(now.instant);
+            failed_check.map(|it| it.verdict.clone()).or_else(avoidance)
         };
         let now_ms = self.status.probes.visitors.to_ms(now.instant);
         let (failure_bits, stage) = endpoint.outcomes.export();
