@@ -1,16 +1,18 @@
 //! What an operator with only a shell can find out.
 
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use testkit::ports::ReservedPort;
 use testkit::proxy_process::ProxyProcess;
 use testkit::running_proxy::get;
 use testkit::temp_dir::TempDir;
-use testkit::wait::eventually;
+use testkit::wait::{eventually, eventually_within};
 
-use super::{add_site, await_output, run};
+use super::{add_site, await_output, read, run};
 use crate::alerts::short_timers;
 use crate::binary::ferrovia_command;
 use crate::machine_drain::fixture::{Machine, check, proxy, routes, send};
@@ -52,6 +54,24 @@ fn status_of_a_site_shows_its_servers_paths_and_clients() {
 
     site.reload_with(json!({"api": {"requests": {"enabled": false}}}));
     await_output(&site, "status a.test", "requests are not recorded");
+}
+
+#[test]
+fn cause_of_a_hanging_site_names_its_server() {
+    let hung = TcpListener::bind("127.0.0.1:0").expect("a listener");
+    let url = format!("http://{}", hung.local_addr().expect("an address"));
+    // A site check would name the server itself.
+    let settings = json!({"alerts": {"delay": "2s"}, "siteChecks": {"sites": "none"}});
+    let site = proxy(&routes(std::slice::from_ref(&url), json!({}))).settings(settings).start();
+    let mut clients: Vec<(Instant, TcpStream)> = Vec::new();
+    eventually_within("the cause names the server", Duration::from_secs(90), || {
+        clients.retain(|(began, _)| began.elapsed() < Duration::from_secs(2));
+        if clients.last().is_none_or(|(began, _)| began.elapsed() > Duration::from_millis(500)) {
+            clients.push((Instant::now(), send(site.web(), "GET /", "")));
+        }
+        let cause = read(&site, "/api/sites/a.test")["status"]["cause"].to_string();
+        cause.contains(&format!("Most wait for `{url}`"))
+    });
 }
 
 #[test]
