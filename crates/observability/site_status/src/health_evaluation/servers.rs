@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use alerting::{ALL_SERVERS, AlertKey, Extent};
-use availability::{Sample, ServerHistory, ServerSignals, VisitorSignal};
+use availability::{CheckSignal, Sample, ServerHistory, ServerSignals, VisitorSignal};
 use config::decode_dynamic::ConfigObjectKind;
 use config::redacted_url;
 use provider_api::InstanceFailure;
@@ -189,7 +189,10 @@ impl HealthEvaluation<'_> {
                     .with_fix("Check the application's log, or drain the server.")
             }));
         }
+        // A check that all servers fail singles out none of them, but shows no recovery either.
+        let do_all_fail = group.evidence.decision.check == CheckSignal::Retrying;
         let is_in_doubt = is_failing
+            || do_all_fail
             || check.is_some()
             || group.evidence.is_verified == Some(false)
             || verdict.state == State::Error;

@@ -139,7 +139,12 @@ impl Site {
     pub(super) fn fault_of_server(&self, time: u64, is_canary: bool) -> Option<(Fault, u64)> {
         let own =
             self.canary_outage.as_ref().filter(|(period, _)| is_canary && period.contains(&time));
-        self.fault(time).or(own.map(|(period, fault)| (*fault, period.end)))
+        let own = own.map(|(period, fault)| (*fault, period.end));
+        match self.fault(time) {
+            // The end of a pause of all servers does not make a failing one respond.
+            Some((Fault::Hang, _)) if own.is_some() => own,
+            shared => shared.or(own),
+        }
     }
 
     /// Returns the seconds that a slowdown adds to a response. It grows by one every two seconds.
