@@ -24,6 +24,8 @@ pub struct Browser {
     session_id: String,
     _profile: TempDir,
     events: VecDeque<Value>,
+    /// The answer to `confirm`, and to the question whether to leave a page.
+    pub accepts_dialogs: bool,
 }
 
 impl Browser {
@@ -65,6 +67,7 @@ impl Browser {
             session_id,
             _profile: profile,
             events,
+            accepts_dialogs: true,
         };
         let target = browser.call("Target.createTarget", json!({"url": "about:blank"}));
         let params = json!({"targetId": target["targetId"], "flatten": true});
@@ -225,6 +228,12 @@ impl Browser {
         found
     }
 
+    /// Waits until the page has opened a dialog of the browser, and got its answer.
+    #[track_caller]
+    pub fn wait_for_dialog(&mut self) {
+        self.wait_for_event("Page.javascriptDialogClosed");
+    }
+
     /// Returns the bytes transferred and the number of requests since the start.
     pub fn transfer_stats(&mut self) -> (u64, usize) {
         self.evaluate("0");
@@ -246,13 +255,7 @@ impl Browser {
     fn try_call(&mut self, method: &str, parameters: Value) -> Result<Value, Value> {
         self.last_id += 1;
         let id = self.last_id;
-        let mut message = json!({"id": id, "method": method, "params": parameters});
-        if !self.session_id.is_empty() {
-            message["sessionId"] = self.session_id.as_str().into();
-        }
-        let mut bytes = message.to_string().into_bytes();
-        bytes.push(0);
-        self.command_pipe.write_all(&bytes).expect("Chromium accepts commands");
+        self.send(method, parameters, id);
         loop {
             let mut message = self.next_message();
             if message["id"] == id {
@@ -263,6 +266,16 @@ impl Browser {
             }
             self.events.push_back(message);
         }
+    }
+
+    fn send(&mut self, method: &str, parameters: Value, id: u64) {
+        let mut message = json!({"id": id, "method": method, "params": parameters});
+        if !self.session_id.is_empty() {
+            message["sessionId"] = self.session_id.as_str().into();
+        }
+        let mut bytes = message.to_string().into_bytes();
+        bytes.push(0);
+        self.command_pipe.write_all(&bytes).expect("Chromium accepts commands");
     }
 
     #[track_caller]
@@ -283,7 +296,12 @@ impl Browser {
     #[track_caller]
     fn next_message(&mut self) -> Value {
         // Longer than the in-page timeout, so that a failed wait can report the page's content.
-        self.messages.recv_timeout(TIMEOUT * 2).expect("Chromium responds")
+        let message = self.messages.recv_timeout(TIMEOUT * 2).expect("Chromium responds");
+        // A dialog blocks the page, and with it the call that is waiting.
+        if message["method"] == "Page.javascriptDialogOpening" {
+            self.send("Page.handleJavaScriptDialog", json!({"accept": self.accepts_dialogs}), 0);
+        }
+        message
     }
 }
 
