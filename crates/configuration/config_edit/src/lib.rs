@@ -11,7 +11,8 @@
 //!
 //! - Where to change it: `yaml/`, `toml/`
 //! - Size and shape of an edit: `limits.rs`
-//! - Secrets: `redact_secrets.rs` redacts a text, and `restore_secrets.rs` reverses that
+//! - Secrets: `redact_secrets.rs` redacts a text, and `restore_secrets.rs` reverses that. For a text
+//!   that does not parse: `redact_unparsed.rs`, `restore_unparsed.rs`
 //! - Editing a few objects of a large file: `folding.rs`
 //! - Source excerpts: `excerpt.rs`
 
@@ -26,6 +27,7 @@ mod plan_steps;
 mod redact_secrets;
 mod redact_unparsed;
 mod restore_secrets;
+mod restore_unparsed;
 mod toml;
 mod yaml;
 

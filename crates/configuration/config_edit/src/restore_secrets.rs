@@ -13,14 +13,16 @@ use config::redact::MASK;
 
 use super::path::{KeyPathSegment, key_names};
 use super::redact_secrets::{
-    Layout, MASKED_COMMENT, Secrets, Source, collect_masks, quote_string, redact_text,
+    Layout, MASKED_COMMENT, Redactions, Secrets, Source, collect_masks, quote_string, redact_text,
     visit_scalars,
 };
 use super::redact_unparsed::redact_to_skeleton;
+use super::restore_unparsed::restore_masked_lines;
 use super::{EditError, EditErrorKind, Splice, apply_splices, line_offsets};
 
 /// Restores the secrets of `old` in a whole text that a user sent: in values, comments and later
-/// YAML documents.
+/// YAML documents. If `old` does not parse, `text` is an edit of
+/// [`redact_for_repair`](super::redact_for_repair).
 ///
 /// # Errors
 /// When a `***` is not at the position of a secret of `old`.
@@ -33,6 +35,9 @@ pub fn restore_all_secrets(
 ) -> Result<String, EditError> {
     if !text.contains(MASK) {
         return Ok(text.to_owned());
+    }
+    if Redactions::find(old, format, options).is_none() {
+        return restore_masked_lines(text, old, file);
     }
     let needs_quotes = format == FileFormat::Yaml && parse_tree(text, file, format).is_err();
     let text = if needs_quotes { quote_bare_masks(text) } else { text.to_owned() };
@@ -387,7 +392,7 @@ fn group_by_line_prefix<'a>(
     groups
 }
 
-fn misplaced_mask_error(location: SourceLocation) -> EditError {
+pub(super) fn misplaced_mask_error(location: SourceLocation) -> EditError {
     syntax_error(
         "*** keeps a secret only at its original location: enter the value again",
         location,
