@@ -53,7 +53,7 @@ impl Admission {
             Some((tls, Err(refusal))) => {
                 let text = format!("the TLS handshake is rejected: {}", rejection_message(refusal));
                 let request =
-                    Err(GeneratedResponse { status: None, reason: None, text, has_url: false });
+                    Err(GeneratedResponse { status: None, reason: None, text, redirect_url: None });
                 let connection = Rc::new(connect(None));
                 return Self { connection, tls: Some(tls), request };
             }
@@ -168,7 +168,12 @@ pub(crate) fn describe_response(local_response: LocalResponse) -> GeneratedRespo
         text.push_str(&format!(" ({detail})"));
     }
     let reason = local_response.reason.map(|reason| reason.as_str().to_owned());
-    GeneratedResponse { status: Some(local_response.status.as_u16()), reason, text, has_url: false }
+    GeneratedResponse {
+        status: Some(local_response.status.as_u16()),
+        reason,
+        text,
+        redirect_url: None,
+    }
 }
 
 /// Describes a request as routers see it.

@@ -176,9 +176,9 @@ pub struct GeneratedResponse {
     /// The reason code from `docs/reference/reasons.md`, or `None` if the response is not an error.
     pub reason: Option<String>,
     pub text: String,
-    /// Whether the text includes the absolute URL of a redirect.
+    /// The absolute URL of a redirect. The text includes it.
     #[serde(skip)]
-    pub has_url: bool,
+    pub redirect_url: Option<String>,
 }
 
 /// A likely problem.

@@ -416,7 +416,7 @@ impl ConnectionWalker<'_> {
         let reason = Some(reason.as_str().to_owned());
         self.explanation.summary.clone_from(&text);
         self.explanation.answer =
-            Some(GeneratedResponse { status: None, reason, text, has_url: false });
+            Some(GeneratedResponse { status: None, reason, text, redirect_url: None });
     }
 }
 

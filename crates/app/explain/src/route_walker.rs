@@ -387,16 +387,17 @@ fn describe_middleware_response(response: &Response) -> GeneratedResponse {
             status: None,
             reason,
             text: "no response".to_owned(),
-            has_url: false,
+            redirect_url: None,
         };
     }
     let mut text = format!("{} {}", status.as_u16(), exchange::status_text(status));
     let location = response.headers.get(http::header::LOCATION);
-    let has_url = location.is_some_and(|it| it.as_bytes().starts_with(b"http"));
-    if let Some(location) = location {
-        text.push_str(&format!(" to {}", String::from_utf8_lossy(location.as_bytes())));
+    let location = location.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+    if let Some(location) = &location {
+        text.push_str(&format!(" to {location}"));
     }
-    GeneratedResponse { status: Some(status.as_u16()), reason, text, has_url }
+    let redirect_url = location.filter(|it| it.starts_with("http"));
+    GeneratedResponse { status: Some(status.as_u16()), reason, text, redirect_url }
 }
 
 /// Describes the response of an internal service.
@@ -405,14 +406,15 @@ fn describe_internal_response(
     preview: Preview,
 ) -> Option<GeneratedResponse> {
     let PreviewOutcome::Answers(response) = preview.outcome else { return None };
-    let GeneratedResponse { status, text, has_url, .. } = describe_middleware_response(&response);
+    let GeneratedResponse { status, text, redirect_url, .. } =
+        describe_middleware_response(&response);
     let is_error = response.status.is_client_error() || response.status.is_server_error();
     let reason = is_error.then(|| service.error_reason().as_str().to_owned());
     Some(GeneratedResponse {
         status,
         reason,
         text: format!("{text}: {}", preview.description),
-        has_url,
+        redirect_url,
     })
 }
 

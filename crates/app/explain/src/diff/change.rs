@@ -117,7 +117,7 @@ fn diff_responses(old: &Explanation, new: &Explanation) -> Option<(ChangeKind, V
     }
     // The redirect target varies with the request.
     let brief = |explanation: &Explanation| {
-        let redirect = explanation.answer.as_ref().filter(|answer| answer.has_url);
+        let redirect = explanation.answer.as_ref().filter(|answer| answer.redirect_url.is_some());
         match redirect.and_then(|answer| http::StatusCode::from_u16(answer.status?).ok()) {
             Some(status) => format!("{} {}", status.as_u16(), exchange::status_text(status)),
             None => text(explanation),
