@@ -65,12 +65,27 @@ pub fn is_marked_monitored(router: &Router) -> bool {
 
 /// Returns the marks that the form writes, each with its name in the API.
 pub fn description_marks() -> impl Iterator<Item = (&'static str, &'static str)> {
-    MARKS.iter().map(|(name, mark, _)| (*name, *mark)).chain([("stagingServers", STAGING_SERVERS)])
+    MARKS
+        .iter()
+        .map(|(name, mark, _)| (*name, *mark))
+        .chain([("stagingServers", STAGING_SERVERS), ("switchedOff", SWITCHED_OFF)])
 }
 
 /// Returns `true` for the child router that sends listed addresses to a site's staging side.
 pub fn is_staging_router(router: &Router) -> bool {
     !router.parent_refs.is_empty() && router.description.starts_with(STAGING)
+}
+
+/// Returns `true` for the sibling of a site's rate limit. It gets no request while the limit covers
+/// the whole site.
+pub(crate) fn is_unlimited_router(router: &Router) -> bool {
+    !router.parent_refs.is_empty() && router.description.starts_with(UNLIMITED)
+}
+
+/// Returns the middlewares that the form keeps for a site while their switches are off.
+pub(crate) fn switched_off_middlewares(router: &Router) -> impl Iterator<Item = &str> {
+    let list = router.description.split_once(SWITCHED_OFF).map_or("", |(_, list)| list);
+    list.split('`').skip(1).step_by(2)
 }
 
 /// Returns the unqualified names that the site of a top-level path may have.
@@ -134,12 +149,15 @@ const MARKS: [(&str, &str, SiteRole); 7] = [
     ("exempt", "Requests that need no login.", SiteRole::Exemption),
     ("staging", STAGING, SiteRole::Staging),
     ("limited", "Requests with a rate limit.", SiteRole::Limited),
-    ("unlimited", "Requests without a rate limit.", SiteRole::Unlimited),
+    ("unlimited", UNLIMITED, SiteRole::Unlimited),
 ];
 /// Also marks the services that choose between production and staging.
 pub(crate) const STAGING: &str = "Staging of a site.";
 /// Marks a service that is deleted when staging ends.
 pub(super) const STAGING_SERVERS: &str = "Staging servers.";
+const UNLIMITED: &str = "Requests without a rate limit.";
+/// Ends the description of a site's router, followed by names in backticks.
+const SWITCHED_OFF: &str = "Switched off:";
 pub(crate) const FILE: &str = "@file";
 const PATH: &str = "-path-";
 const FALLBACK: &str = "-other-paths";

@@ -11,6 +11,7 @@ use routing::{EntryPointRoutes, RouteTarget, RouterIndex, provider_of};
 
 use super::{INGRESS_NGINX, Linter, is_user_defined, router_id};
 use crate::aggregate::ObjectId;
+use crate::sites::roles::is_unlimited_router;
 
 impl Linter<'_> {
     pub(super) fn check_routers(&mut self) {
@@ -162,7 +163,9 @@ impl Linter<'_> {
                     .claims
                     .contains_key(&router_id(self.merged.configured_name(&it.route.name)))
             });
-            if is_user_defined(name) && !involves_claim && !takers.contains(name) {
+            let router = self.merged.routers.get(name);
+            let is_intended = router.is_some_and(|it| is_unlimited_router(it));
+            if is_user_defined(name) && !involves_claim && !is_intended && !takers.contains(name) {
                 found.entry(name).or_default().push(shadowed);
             }
         }

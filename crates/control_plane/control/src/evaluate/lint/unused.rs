@@ -11,6 +11,7 @@ use routing::split_name;
 use super::{Linter, is_user_defined};
 use crate::aggregate::{DEFAULT_TLS_NAME, ObjectId};
 use crate::evaluate::references::references;
+use crate::sites::roles::switched_off_middlewares;
 
 impl Linter<'_> {
     /// Reports objects that no router or entry point references, directly or indirectly.
@@ -81,6 +82,10 @@ impl Linter<'_> {
         let mut next: Vec<ObjectId> =
             routers.map(|name| ObjectId::new(ConfigObjectKind::Router, name.as_str())).collect();
         next.extend(self.entry_point_references());
+        for (name, router) in &merged.routers {
+            let kept = switched_off_middlewares(router).map(|it| routing::qualify(it, name));
+            next.extend(kept.map(|name| ObjectId::new(ConfigObjectKind::Middleware, name)));
+        }
         let Configuration { tcp, udp, .. } = &merged.configuration;
         next.extend(
             tcp.routers
