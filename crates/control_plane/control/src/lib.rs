@@ -74,7 +74,7 @@ pub use self::control_loop::{ControlPlane, ControlPlaneSettings, PeerCatalogs};
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};
 pub use self::grouped_findings::group_diagnostics;
 pub use self::guards::{EXTERNAL_CLIENTS, Guard, GuardLookup};
-pub use self::health::{ConnectProbe, HealthImport};
+pub use self::health::{ConnectProbe, HealthCheckTrial, HealthImport};
 pub use self::issuance_advice::{IssuanceAdvice, IssuanceFailure, IssuanceFailureKind};
 pub use self::issuance_status::{
     IssuanceStatus, ManagedCertificateStatus, OnDemandCertificateManager, OnDemandCounts,

@@ -20,6 +20,7 @@ mod steps;
 mod target;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use self::limiter::ProbeLimiter;
 pub use self::on_demand::ConnectProbe;
 use self::schedule::ProbeSchedule;
 use self::target::ProbeTarget;
+pub use self::trial::HealthCheckTrial;
 
 /// The running health checks.
 pub(crate) struct HealthCheckTasks {
