@@ -9,7 +9,7 @@
 //!
 //! - Sites and their routers: `site_index.rs`; `site_routes.rs` finds the routers that win
 //! - Checks: `site_check.rs` sends the requests, `check_verdict.rs` judges them, `monitor.rs`
-//!   repeats them, and `probes.rs` keeps the results
+//!   repeats them, and `probes.rs` keeps the results; `redirect_destination.rs` leads to other sites
 //! - Visitors: `visitors.rs`, `visit_outcome.rs`; `wait_checks.rs` checks a site at which they wait
 //! - Outages: `evaluator/request_path.rs` and `tcp_services.rs` call the crate `availability`
 //! - Input for alerts: `health_step.rs` takes the evidence and the time, and runs
@@ -39,6 +39,7 @@ mod moment;
 mod monitor;
 mod observations;
 mod probes;
+mod redirect_destination;
 mod service_tree;
 #[cfg(test)]
 mod simulation;

@@ -1,4 +1,4 @@
-//! Checks one site: sends a request for each of its routers, and follows redirects within the site.
+//! Checks one site: sends a request for each of its routers, and follows their redirects.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,6 +20,7 @@ use crate::check_verdict::{
 };
 use crate::code::Code;
 use crate::moment::Clock;
+use crate::redirect_destination::Destination;
 use crate::site_routes::{CheckTarget, Expectation, PlannedCheck, SiteRoutes, entry_point_port};
 use crate::upstream::connect_probes;
 use crate::verdict::{State, Verdict};
@@ -206,7 +207,13 @@ impl<'a> SiteChecker<'a> {
             // Behind a login, the application may only miss the identity that a visitor has.
             let location = location.filter(|_| !(is_upstream && self.routes.access.has_login()));
             let Some(url) = location.and_then(|it| same_site_url(it, &target.request.host)) else {
-                return Some(verdict);
+                return match location.filter(|_| !is_upstream) {
+                    Some(location) => {
+                        self.follow_to_other_sites(planned, target, location.to_owned(), verdict)
+                            .await
+                    }
+                    None => Some(verdict),
+                };
             };
             let Some(next) = self.redirect_target(&target, &url) else {
                 let cause = format!(
@@ -224,9 +231,7 @@ impl<'a> SiteChecker<'a> {
             // The check's `Host` has no port, which the application may only want to add.
             let adds_port = is_upstream && split_host_port(url.host_port()).1.is_some();
             if seen.contains(&next) && !adds_port {
-                let cause = format!("`{}` redirects in a loop.", next.url());
-                let fix = "Check the site's redirects, and that the application honors `X-Forwarded-Proto`.";
-                return Some(Verdict::new(State::Error, Code::RouteLoop, cause).with_fix(fix));
+                return Some(loop_verdict(&next));
             }
             if seen.contains(&next) || !self.may_send(planned, &next) {
                 return Some(verdict);
@@ -240,6 +245,38 @@ impl<'a> SiteChecker<'a> {
             }
             target = next;
         }
+    }
+
+    /// Returns `passed` unless the redirects loop or lead nowhere. How the last site responds is a
+    /// matter for its own check.
+    async fn follow_to_other_sites(
+        &self,
+        planned: &PlannedCheck,
+        mut target: CheckTarget,
+        mut location: String,
+        passed: Verdict,
+    ) -> Option<Verdict> {
+        let mut seen = Vec::new();
+        while seen.len() <= 2 * REDIRECTS_MAX && location.len() <= LOCATION_BYTES_MAX {
+            seen.push(target.url());
+            target = match Destination::find(self.state, &target, &location) {
+                Destination::Missing(verdict) => return Some(verdict),
+                Destination::Redirect(next) if seen.contains(&next.url()) => {
+                    return Some(loop_verdict(&next));
+                }
+                Destination::Redirect(next) if self.may_send(planned, &next) => next,
+                Destination::Redirect(_) | Destination::Elsewhere => break,
+            };
+            let report = self.send(&target).await?;
+            let outcome = report.outcomes.first();
+            let outcome = outcome.filter(|it| matches!(it.handler, CheckHandler::Middleware(_)));
+            let Some(next) = outcome.and_then(|it| it.result.as_ref().ok()?.location.clone())
+            else {
+                break;
+            };
+            location = next;
+        }
+        Some(passed)
     }
 
     /// A check bypasses access control, so neither a redirect nor another router's rule may choose
@@ -348,6 +385,12 @@ impl<'a> SiteChecker<'a> {
             }
         }
     }
+}
+
+fn loop_verdict(target: &CheckTarget) -> Verdict {
+    let cause = format!("`{}` redirects in a loop.", target.url());
+    let fix = "Check the site's redirects, and that the application honors `X-Forwarded-Proto`.";
+    Verdict::new(State::Error, Code::RouteLoop, cause).with_fix(fix)
 }
 
 /// Parses a `Location` that is an absolute path, or a URL with this host.
