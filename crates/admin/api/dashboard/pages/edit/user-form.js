@@ -4,6 +4,7 @@
 import { h } from "../../dom.js";
 import { field, input, select } from "./fields.js";
 import { form, secret } from "./row-form.js";
+import { guardInput } from "./unsaved-input.js";
 
 /**
  * @typedef {{ name: string, role: string, hosts: string[] | null, factor: boolean }} User
@@ -58,6 +59,7 @@ export function userForm(user, { person, needsCode, save, cancel, signal }) {
   };
   sheet.addEventListener("change", update);
   update();
+  guardInput(sheet);
   sheet.prepend(h("h3", {}, `Edit ${user.name}`));
   const close = h("button", { type: "button", class: "button", click: cancel }, "Cancel");
   const submit = sheet.querySelector("[type=submit]");

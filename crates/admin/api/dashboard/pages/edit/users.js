@@ -8,6 +8,7 @@ import { sentence } from "./panel.js";
 import { form, secret } from "./row-form.js";
 import { confirmRemoval } from "./settings/confirm.js";
 import { twoFactor } from "./two-factor.js";
+import { guardInput } from "./unsaved-input.js";
 import { changeList } from "./user-changes.js";
 import { ROLES, splitHosts, userForm } from "./user-form.js";
 
@@ -67,10 +68,10 @@ export function show({ main, signal, person }) {
         await load().catch(() => {});
         throw problem;
       });
+      put(editing);
       // An owner who steps down may no longer see this page.
       if (isSelf(user.name) && change.role) return location.reload();
       await load();
-      put(editing);
       write(status, saved(user.name));
     };
     const needsCode = all.some(({ name, factor }) => isSelf(name) && factor);
@@ -124,6 +125,7 @@ export function show({ main, signal, person }) {
     },
     signal,
   );
+  guardInput(add, () => Boolean(add.elements.name.value));
   const head = ["Username", "Role", "Allowed hosts"].map((title) => h("th", { scope: "col" }, title));
   const table = h(
     "table",
