@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use serde_json::json;
 use testkit::temp_dir::TempDir;
 
 use crate::binary::{ferrovia, ferrovia_command};
@@ -86,9 +87,9 @@ fn candidate_directory_must_be_complete() {
 fn diff_compares_files_among_the_others() {
     let moved = WIKI.replace("10.0.0.1", "10.0.0.2");
     let files = [("old.yml", WIKI), ("new.yml", &*moved)];
-    check(&files, "diff live/wiki.yml new.yml", 1, &["10.0.0.2"]);
-    check(&files, "diff new.yml live/wiki.yml", 1, &["10.0.0.2"]);
-    check(&files, "diff old.yml new.yml", 1, &["10.0.0.2"]);
+    check(&files, "diff live/wiki.yml new.yml", 1, &["loadBalancer.servers"]);
+    check(&files, "diff new.yml live/wiki.yml", 1, &["loadBalancer.servers"]);
+    check(&files, "diff old.yml new.yml", 1, &["loadBalancer.servers"]);
     check(&files, "diff live/wiki.yml old.yml", 0, &["no requests are affected"]);
     let wider = COMMON.replace("10.0.0.0/8", "0.0.0.0/0");
     check(&[("new.yml", &wider)], "diff live/common.yml new.yml", 1, &["wiki.test"]);
@@ -111,9 +112,8 @@ fn diff_does_not_call_equal_what_it_could_not_build() {
 #[test]
 fn strict_reload_fails_while_a_file_is_rejected() {
     let good = "http: {routers: {r: {rule: Host(`a.test`), service: noop@internal}}}";
-    let builder =
-        ferrovia().with_data_dir().providers(serde_json::json!({"file": {"watch": false}}));
-    let proxy = builder.routes(good).start();
+    let settings = json!({"providers": {"file": {"watch": false}}});
+    let proxy = ferrovia().with_data_dir().settings(settings).routes(good).start();
     let reload = |text: &str, flag: &str, code: i32| {
         fs::write(proxy.dynamic_dir().join("r.yml"), text).expect("a file");
         let line = format!("reload{flag} --configFile={}", proxy.static_file().display());

@@ -35,7 +35,8 @@ http:
 
 fn start() -> Option<Desk> {
     let directory = TempDir::new("test");
-    let issued = TestPki::new(directory.path()).issue("*.home.test").expect("a certificate");
+    let mut certificates = TestPki::new(directory.path());
+    let issued = certificates.issue("*.home.test").expect("a certificate");
     let [certificate, key] = [&issued.certificate_path, &issued.key_path].map(|it| it.display());
     let file =
         format!("{ROUTES}tls: {{certificates: [{{certFile: {certificate}, keyFile: {key}}}]}}\n");
