@@ -23,6 +23,11 @@ pub struct WatchedFiles {
 impl WatchedFiles {
     /// Replaces the set of watched files. Returns those that are new or changed.
     pub fn set_files(&mut self, files: impl IntoIterator<Item = PathBuf>) -> BTreeSet<PathBuf> {
+        let files = BTreeSet::from_iter(files);
+        // Most reloads change no file. A replaced symlink causes an event, which updates the watches.
+        if files.iter().eq(self.files.keys()) && self.is_unchanged() {
+            return BTreeSet::new();
+        }
         let mut before = std::mem::take(&mut self.files);
         let known = |file: PathBuf| {
             let fingerprint = before.remove(&file).flatten();
@@ -106,6 +111,24 @@ mod tests {
         assert_eq!(files.set_files(both()), BTreeSet::new());
         assert_eq!(files.changed().await, expected);
         assert_eq!(files.recheck_at, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn watches_are_set_again_only_if_a_file_or_the_list_has_changed() {
+        let directory = TempDir::with_files("files", &[("a.pem", "a"), ("b.pem", "b")]);
+        let mut files = WatchedFiles::default();
+        let mut sets_watches = |names: &[&str]| {
+            files.watcher = FileWatcher::without_events();
+            files.set_files(names.iter().map(|name| directory.join(name)));
+            let filter = files.watcher.filter.lock().expect("no panic");
+            filter.entries.directories().count() > 0
+        };
+        assert!(sets_watches(&["a.pem"]));
+        assert!(!sets_watches(&["a.pem"]));
+        assert!(sets_watches(&["b.pem", "a.pem"]));
+        assert!(!sets_watches(&["b.pem", "a.pem"]));
+        directory.write("a.pem", "renewed");
+        assert!(sets_watches(&["b.pem", "a.pem"]));
     }
 
     #[tokio::test(start_paused = true)]
