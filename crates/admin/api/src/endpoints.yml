@@ -428,7 +428,7 @@ endpoints:
     json: Vec<HistoryItem>
   POST /api/edit/history/{id}/preview:
     summary: Show what undoing a change would do
-    body: Empty
+    body: UndoPreviewRequest
     json: EditResult
   POST /api/edit/history/{id}/undo:
     summary: Undo a change
@@ -565,6 +565,7 @@ types:
     pem: String
     identity: String
   HashedUser: {user: String}
+  UndoPreviewRequest: {"runHealthChecks?": bool}
   UndoRequest: {"confirmOpenApi?": bool, "hashes?": [String]}
   EditorFile:
     file: String
@@ -604,6 +605,9 @@ types:
     closesWay?: bool
     hasOtherNodes?: bool
     refusingUpstreams?: [String]
+    untriedHealthChecks?: u64
+    failingHealthChecks?: [{service: String, server: String, error: String}]
+    brokenRedirects?: [{url: String, end: String, reason: String}]
   HistoryItem:
     number: u64
     time: String

@@ -47,6 +47,13 @@ pub(crate) fn has_failed_file(state: &ControlPlaneState) -> bool {
     updates.any(|update| update.source_failures().next().is_some())
 }
 
+/// Returns the files that the file provider has failed to load.
+pub(crate) fn failed_files(state: &ControlPlaneState) -> impl Iterator<Item = &Path> {
+    let updates = state.updates.iter().filter(|update| *update.provider == *"file");
+    let failures = updates.flat_map(|update| update.source_failures());
+    failures.filter_map(|failure| Some(Path::new(&*failure.place.as_ref()?.file)))
+}
+
 /// Also resolves a deleted file, which stays active until the provider notices.
 fn canonical_path(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;

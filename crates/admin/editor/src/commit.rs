@@ -21,7 +21,6 @@ use crate::error::{Durability, EditorError};
 use crate::history::HistoryEntry;
 use crate::host_scope::{ChangeOrigin, HostScope};
 use crate::object_graph::ObjectGraph;
-use crate::undo::draft_undo;
 use crate::validate::{CallerRoute, ValidationReport};
 use crate::{
     Author, Editor, PENDING_COMMIT_KEY, active_files, cost_limits, editor_settings, format_rfc3339,
@@ -359,7 +358,7 @@ impl Editor {
         hashes: &IfMatchHashes,
         settings: &Settings,
     ) -> Result<Committed, EditorError> {
-        let files = draft_undo(entry, author, hashes, settings, &|_, _| None)?;
+        let files = self.draft_undo(entry, author, hashes, settings, &|_, _| None)?;
         let replacements = files.into_iter().map(|file| file.replacement).collect();
         let mut taken_back = self.commit(replacements, author, settings)?;
         if entry.keep_before.is_some() {

@@ -1,16 +1,19 @@
 //! Applies a list of changes to in-memory drafts of the files.
 
+mod defining_file;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, decode_text};
 use config::located_tree::ConfigTreeNode;
 use config::parse::{FileFormat, parse};
-use config_edit::{DYNAMIC_SCHEMA, EditBudget, FoldedText, KeyPathSegment, check_editable};
+use config_edit::{DYNAMIC_SCHEMA, EditBudget, FoldedText, check_editable};
 use control::ControlPlaneState;
 use serde_json::{Value, json};
 
 use crate::config_dir::{ConfigDir, EditableFile, FileReplacement, sha256_hex};
+use crate::edit_base::{EditBases, OutdatedBase};
 use crate::edit_request::RequestedChange;
 use crate::error::EditorError;
 
@@ -21,6 +24,8 @@ struct Draft {
     /// While `folded` is set, a version of that text.
     new_content: String,
     folded: Option<FoldedText>,
+    /// Until it is merged, `new_content` is a version of this text.
+    base: Option<OutdatedBase>,
     /// The whole new content of a finished draft that is folded.
     unfolded: String,
 }
@@ -43,13 +48,14 @@ impl FileDrafts {
     /// Applies all changes. The drafts record the affected files even if a change is rejected.
     pub(crate) fn apply_changes(
         &mut self,
-        changes: &[RequestedChange],
+        bases: &EditBases<'_>,
         config_dir: &ConfigDir,
         state: &ControlPlaneState,
         new_file: &str,
         budget: &mut EditBudget,
         fold: Folder<'_>,
     ) -> Result<(), EditorError> {
+        let changes = &bases.edit.changes;
         changes.iter().try_for_each(RequestedChange::validate)?;
         for change in changes {
             let file = match (&change.file, &change.path) {
@@ -62,9 +68,30 @@ impl FileDrafts {
                 }
                 (None, None) => new_file.to_owned(),
             };
-            self.open(&file, config_dir, fold)?.apply_change(change, budget)?;
+            self.open(&file, config_dir, Some(bases), fold)?.apply_change(change, budget)?;
         }
+        self.merge_later_changes(budget)?;
         self.0.values_mut().try_for_each(Draft::finish)
+    }
+
+    /// Adds to each draft what its file has gained since the edit began.
+    fn merge_later_changes(&mut self, budget: &mut EditBudget) -> Result<(), EditorError> {
+        let (mut conflicts, mut hashes) = (Vec::new(), Vec::new());
+        for draft in self.0.values_mut() {
+            let Some(base) = draft.base.take() else { continue };
+            budget
+                .charge(draft.old_content.len(), MERGE_PARSE_COUNT)
+                .map_err(|it| EditorError::too_large(it.message))?;
+            hashes.push(sha256_hex(&draft.old_content));
+            match base.merge(&draft.target.name, &draft.new_content, &draft.old_text())? {
+                Ok(merged) => draft.new_content = merged,
+                Err(found) => conflicts.extend(found),
+            }
+        }
+        if conflicts.is_empty() {
+            return Ok(());
+        }
+        Err(EditorError::merge_conflict(conflicts, "this edit began").with_field("hashes", hashes))
     }
 
     pub(crate) fn has_folds(&self) -> bool {
@@ -75,6 +102,7 @@ impl FileDrafts {
         &mut self,
         file: &str,
         config_dir: &ConfigDir,
+        bases: Option<&EditBases<'_>>,
         fold: Folder<'_>,
     ) -> Result<&mut Draft, EditorError> {
         let target = config_dir.resolve_file(file)?;
@@ -89,66 +117,27 @@ impl FileDrafts {
         let old_content = target.read()?;
         let new_content = String::from_utf8(old_content.clone())
             .map_err(|_| EditorError::not_editable("syntax", file, "the file is not UTF-8 text"))?;
+        let base = bases.and_then(|it| it.find_outdated(&target.name, &new_content));
+        let new_content = base.as_ref().and_then(|it| it.text.clone()).unwrap_or(new_content);
         target.check_editable(&new_content)?;
-        let folded = fold(&target.name, &new_content);
+        let folded = base.is_none().then(|| fold(&target.name, &new_content)).flatten();
         let new_content = folded.as_ref().map_or(new_content, |it| it.text().to_owned());
-        let draft = Draft { target, old_content, new_content, folded, unfolded: String::new() };
+        let draft =
+            Draft { target, old_content, new_content, folded, base, unfolded: String::new() };
         Ok(self.0.entry(file.to_owned()).or_insert(draft))
     }
 
-    /// Finds the file that defines the object at a path.
-    fn find_defining_file(
-        &self,
-        path: &[KeyPathSegment],
-        config_dir: &ConfigDir,
-        state: &ControlPlaneState,
-    ) -> Result<Option<String>, EditorError> {
-        let [KeyPathSegment::Name(protocol), KeyPathSegment::Name(section), rest @ ..] = path
-        else {
-            return Ok(None);
-        };
-        let Some(kind) = object_kind(protocol, section) else { return Ok(None) };
-        let name = match rest.first() {
-            Some(KeyPathSegment::Name(name)) => name.clone(),
-            Some(KeyPathSegment::Index(at)) => at.to_string(),
-            None => return Ok(None),
-        };
-        // An earlier change in this edit may have created or moved it.
-        let is_there = |draft: &&Draft| draft.contains_path(&path[..3]);
-        if let Some(draft) = self.0.values().find(is_there) {
-            return Ok(Some(draft.target.name.clone()));
-        }
-        let update = state.updates.iter().find(|update| *update.provider == *"file");
-        let sources = update.map(|update| update.locations.sources.as_slice()).unwrap_or_default();
-        for source in sources.iter().filter(|source| source.defines(kind, &name)) {
-            let file = source.file().trim_end_matches(config::SourceLocation::RENDERED_SUFFIX);
-            let Some(file) = config_dir.relative_name(std::path::Path::new(file)) else {
-                let message = format!(
-                    "{name:?} is defined in {file}, which is outside the editable directory"
-                );
-                return Err(EditorError::not_editable("other_provider", file, message));
-            };
-            // If the file has a draft without the object, this edit removed it.
-            if !self.0.contains_key(&file) {
-                return Ok(Some(file));
-            }
-        }
-        match rest.len() > 1 {
-            true => other_provider_error(kind, &name, state).map_or(Ok(None), Err),
-            false => Ok(None),
-        }
-    }
-
-    /// Replaces a draft's contents with the result of `edit`.
+    /// Replaces a draft's contents with the result of `edit`. That gets the draft's text, which may
+    /// be folded, and the whole file.
     pub(crate) fn replace_content(
         &mut self,
         file: &str,
         config_dir: &ConfigDir,
         fold: Folder<'_>,
-        edit: impl FnOnce(&str) -> Result<String, EditorError>,
+        edit: impl FnOnce(&str, &[u8]) -> Result<String, EditorError>,
     ) -> Result<(), EditorError> {
-        let draft = self.open(file, config_dir, fold)?;
-        draft.new_content = edit(&draft.new_content)?;
+        let draft = self.open(file, config_dir, None, fold)?;
+        draft.new_content = edit(&draft.new_content, &draft.old_content)?;
         draft.finish()
     }
 
@@ -160,7 +149,7 @@ impl FileDrafts {
     /// Like [`Self::into_replacements`], with their folded versions.
     pub(crate) fn into_files(self) -> Vec<DraftedFile> {
         let drafts = self.0.into_values().filter(|draft| draft.new_content != draft.old_text());
-        let file = |Draft { target, old_content, new_content, folded, unfolded }| {
+        let file = |Draft { target, old_content, new_content, folded, unfolded, .. }| {
             let (new_content, folded) = match folded {
                 Some(old) => (unfolded, Some((old, new_content))),
                 None => (new_content, None),
@@ -187,10 +176,9 @@ impl FileDrafts {
 impl Draft {
     /// Returns the text that `new_content` started as.
     fn old_text(&self) -> Cow<'_, str> {
-        match &self.folded {
-            Some(folded) => folded.text().into(),
-            None => String::from_utf8_lossy(&self.old_content),
-        }
+        let base = self.base.as_ref().and_then(|it| it.text.as_deref());
+        let text = base.or(self.folded.as_ref().map(FoldedText::text));
+        text.map_or_else(|| String::from_utf8_lossy(&self.old_content), Cow::from)
     }
 
     fn apply_change(
@@ -240,23 +228,6 @@ impl Draft {
             }
         };
         Ok(())
-    }
-
-    /// Returns `true` if the draft has a value at `path`.
-    fn contains_path(&self, path: &[KeyPathSegment]) -> bool {
-        let format = FileFormat::from_file_name(&self.target.name).unwrap_or(FileFormat::Yaml);
-        let Ok(root) = parse(&self.new_content, "", format) else { return false };
-        let mut node = Some(&root);
-        for (at, key) in path.iter().enumerate() {
-            node = node.and_then(|node| match key {
-                KeyPathSegment::Index(at) => node.item(*at),
-                KeyPathSegment::Name(name) if at < 2 => node.child(name),
-                KeyPathSegment::Name(name) => {
-                    node.entries().iter().find(|(key, _)| key.text == *name).map(|(_, node)| node)
-                }
-            });
-        }
-        node.is_some()
     }
 
     /// Validates the names of new objects, which appear in references, rules and API URLs.
@@ -464,23 +435,6 @@ pub(crate) fn object_kind(protocol: &str, section: &str) -> Option<ConfigObjectK
     known.map(|(_, _, kind)| *kind)
 }
 
-/// Returns an error with the object's source location if another provider defines it.
-fn other_provider_error(
-    kind: ConfigObjectKind,
-    name: &str,
-    state: &ControlPlaneState,
-) -> Option<EditorError> {
-    let others = state.updates.iter().filter(|update| *update.provider != *"file");
-    let (provider, place) = others
-        .filter(|update| update.configuration.names(kind).iter().any(|it| *it == name))
-        .map(|update| (&update.provider, update.locations.find(kind, name, "")))
-        .next()?;
-    let place = place.map_or_else(|| format!("provider {provider}"), |place| place.to_string());
-    let message =
-        format!("the {kind} {name:?} is defined in {place} and can only be changed there");
-    Some(EditorError::not_editable("other_provider", &place, message))
-}
-
 const KINDS: [(&str, &str, ConfigObjectKind); 13] = [
     ("http", "routers", ConfigObjectKind::Router),
     ("http", "services", ConfigObjectKind::Service),
@@ -498,3 +452,5 @@ const KINDS: [(&str, &str, ConfigObjectKind); 13] = [
 ];
 /// How often restoring `***` parses the old and the new text.
 const SECRET_RESTORE_PARSE_COUNT: usize = 4;
+/// How often a merge parses a text of the file's size.
+const MERGE_PARSE_COUNT: usize = 8;

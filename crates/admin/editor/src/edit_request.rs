@@ -1,5 +1,7 @@
 //! The request body of an edit, and the checks that need no file.
 
+use std::collections::BTreeMap;
+
 use config_edit::KeyPathSegment;
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,6 +11,7 @@ use crate::api_request::EditorRequest;
 use crate::authorization::Principal;
 use crate::certificate_upload::CertificateUpload;
 use crate::error::EditorError;
+use crate::merge::MergeSide;
 
 /// Request body of `preview` and `apply`.
 #[derive(Debug, Deserialize)]
@@ -17,9 +20,28 @@ pub(crate) struct EditRequest {
     pub(crate) changes: Vec<RequestedChange>,
     #[serde(default)]
     pub(crate) confirm_open_api: Option<bool>,
+    /// By file, the hash of the version that the changes were made for. They are merged with what
+    /// has changed since.
+    #[serde(default)]
+    pub(crate) base: BTreeMap<String, String>,
+    /// Decides the conflicts of that merge.
+    #[serde(default)]
+    pub(crate) resolve: Option<ConflictResolution>,
+    /// Makes a preview run the health checks that servers would newly get.
+    #[serde(default)]
+    pub(crate) run_health_checks: bool,
     /// Descriptions of the uploaded certificates.
     #[serde(skip)]
     pub(crate) certificates: Vec<Value>,
+}
+
+/// The author's choice between conflicting values.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ConflictResolution {
+    pub(crate) keep: MergeSide,
+    /// The versions whose conflicts the author has seen. The choice holds for no other.
+    pub(crate) hashes: Vec<String>,
 }
 
 impl EditRequest {

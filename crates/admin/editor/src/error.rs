@@ -75,6 +75,26 @@ impl EditorError {
         Self::new(StatusCode::CONFLICT, "changed_since", message)
     }
 
+    /// An edit or an undo, and a later change, have changed the same values.
+    pub(crate) fn merge_conflict(conflicts: Vec<Value>, since: &str) -> Self {
+        let name = |conflict: &Value| {
+            let keys = conflict["path"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            match Vec::from_iter(keys).join(".") {
+                path if path.is_empty() => format!("the text of {}", conflict["file"]),
+                path => {
+                    let [mine, theirs] = ["mine", "theirs"].map(|side| brief(&conflict[side]));
+                    format!("`{path}` (now {theirs}, and would become {mine})")
+                }
+            }
+        };
+        let mut names = Vec::from_iter(conflicts.iter().take(NAMED_CONFLICTS_MAX).map(name));
+        if conflicts.len() > names.len() {
+            names.push(format!("and {} more", conflicts.len() - names.len()));
+        }
+        let message = format!("changed elsewhere since {since}: {}", names.join(", "));
+        Self::undo_conflict(message).with_field("conflicts", conflicts)
+    }
+
     /// The file lacks a change of the cluster.
     pub(crate) fn out_of_sync(file: &str, cause: String) -> Self {
         let message = format!("{cause}; an owner must choose a version under Editor, Cluster");
@@ -229,5 +249,16 @@ impl Durability {
     }
 }
 
+/// Formats a value for a message.
+fn brief(value: &Value) -> String {
+    let text = if value.is_null() { "absent".to_owned() } else { value.to_string() };
+    match text.char_indices().nth(VALUE_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}
+
+const NAMED_CONFLICTS_MAX: usize = 3;
+const VALUE_CHARACTERS_MAX: usize = 120;
 const CONFLICT: &str = "conflict";
 const NOT_DURABLE: &str = "not_durable";

@@ -1,5 +1,6 @@
 //! Handlers of the calls that read and change files.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::static_config::Editor as Settings;
@@ -10,6 +11,7 @@ use crate::api_request::EditorRequest;
 use crate::authorization::{Principal, Role};
 use crate::config_dir::{ConfigDir, sha256_hex};
 use crate::drafts::{FileDrafts, Folder, IfMatchHashes, redact_content, redact_for_repair};
+use crate::edit_base::EditBases;
 use crate::edit_request::EditRequest;
 use crate::error::EditorError;
 use crate::object_graph::ObjectGraph;
@@ -25,15 +27,24 @@ impl Editor {
     ) -> Result<Value, EditorError> {
         let config_dir = ConfigDir::new(&settings.folder)?.only_provider_files(&self.validator);
         let state = Arc::clone(&self.state.borrow());
+        let failed =
+            active_files::failed_files(&state).filter_map(|it| config_dir.relative_name(it));
+        let failed = BTreeSet::from_iter(failed);
         let view = |name: &str, has_text: bool| {
             let place = config_dir.resolve_file(name)?;
             let bytes = place.read()?;
             let text = String::from_utf8_lossy(&bytes);
             let reason = place.check_editable(&text).err().map(|rejection| rejection.reason);
+            let is_broken =
+                || failed.contains(name) && drafts::try_content_to_json(name, &text).is_none();
+            let reason = reason.or_else(|| is_broken().then_some("syntax"));
             // With the redacted text, a hash lets its reader test guesses of a secret.
             let hash = (principal.role > Role::Viewer).then(|| sha256_hex(&bytes));
             let mut view = json!({"file": name, "hash": hash, "reason": reason});
             if has_text {
+                if let (Some(hash), Ok(text)) = (&hash, str::from_utf8(&bytes)) {
+                    self.remember_version(name, hash, text);
+                }
                 if let Some(router) = request.query_param("site") {
                     view["site"] = json!(site_form::read_site(&state, name, &text, &router));
                 }
@@ -51,7 +62,10 @@ impl Editor {
         }
         let names = active_files::loaded_files(&state)
             .filter_map(|source| config_dir.relative_name(source.path));
-        let views = names.map(|name| {
+        let mut names = Vec::from_iter(names);
+        // A file that has never parsed is not loaded.
+        names.extend(Vec::from_iter(failed.iter().filter(|it| !names.contains(it)).cloned()));
+        let views = names.into_iter().map(|name| {
             view(&name, false).unwrap_or_else(
                 |rejection| json!({"file": name, "hash": null, "reason": rejection.reason}),
             )
@@ -99,10 +113,11 @@ impl Editor {
             budget = EditBudget::new(SCOPED_PARSE_BYTES_MAX);
         }
         let config_dir = ConfigDir::new(&settings.folder)?.only_provider_files(&self.validator);
+        let bases = EditBases { editor: self, edit, is_scoped: principal.hosts.is_some() };
         let mut build = |fold: Folder<'_>| {
             let mut drafts = FileDrafts::default();
             let result = drafts.apply_changes(
-                &edit.changes,
+                &bases,
                 &config_dir,
                 &state,
                 &settings.file,

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::drafts::IfMatchHashes;
 use crate::error::EditorError;
 use crate::history::HistoryEntry;
+use crate::preview::HealthChecks;
 use crate::{Author, CallerRoute, Editor, editor_settings};
 
 /// A request on the command socket.
@@ -47,7 +48,12 @@ impl HistoryCommand {
             }
             Self::Preview { entry } => {
                 let entry = editor.history.find(entry)?;
-                editor.preview_revert(&entry, &command_author(&entry, &route), settings)
+                editor.preview_revert(
+                    &entry,
+                    &command_author(&entry, &route),
+                    HealthChecks::Count,
+                    settings,
+                )
             }
             Self::Undo { entry, confirm_open_api } => {
                 let committed = editor.change_latest(|| {

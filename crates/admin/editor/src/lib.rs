@@ -2,6 +2,7 @@
 //! truth. Start at the calls in this file, which run on threads that may block.
 //!
 //! - Reading and applying: `file_handlers.rs`, `active_files.rs`
+//! - Merging with later changes: `edit_base.rs`, `merge/`, `file_versions.rs`
 //! - Previewing: `preview.rs`, `related_objects.rs`, `redaction_cache.rs`, `new_upstreams.rs`
 //! - The pipeline: `commit.rs`. New contents (`drafts.rs`) must pass the `hosts` restriction
 //!   (`host_scope.rs`) and `cost_limits.rs` before `validate.rs` builds
@@ -27,16 +28,19 @@ mod commit;
 mod config_dir;
 mod cost_limits;
 mod drafts;
+mod edit_base;
 mod edit_request;
 mod edit_response;
 mod error;
 mod explain_token;
 mod external_changes;
 mod file_handlers;
+mod file_versions;
 mod first_run;
 mod history;
 mod history_command;
 mod host_scope;
+mod merge;
 mod new_upstreams;
 mod object_graph;
 mod preview;
@@ -75,11 +79,14 @@ use self::cluster::{ClusterState, DiscardedContents};
 pub use self::cluster::{ControlNodes, PeerError};
 use self::error::EditorError;
 pub use self::explain_token::read_explain_token;
+use self::file_versions::OpenedVersions;
 use self::history::{EditHistory, HistoryEntry};
 pub use self::history_command::HistoryCommand;
 use self::redaction_cache::RedactionCache;
 pub use self::settings_handlers::{BackupWriter, SettingsServices};
-pub use self::validate::{CallerRoute, ConfigValidator, ValidationReport};
+pub use self::validate::{
+    BrokenRedirect, CallerRoute, ConfigValidator, RedirectFailure, ValidationReport,
+};
 
 /// Edits configuration files on behalf of users. Lives as long as the process.
 pub struct Editor {
@@ -93,6 +100,7 @@ pub struct Editor {
     accounts: AccountStore,
     history: EditHistory,
     redactions: RedactionCache,
+    opened_versions: OpenedVersions,
     /// `None` unless this is a control node of a cluster.
     cluster: Option<ClusterState>,
     /// Serializes changes, including the recording of external edits.
@@ -142,6 +150,7 @@ impl Editor {
             history: EditHistory::new(store.clone(), shared.zip(repository), runtime.clone()),
             cluster,
             redactions: RedactionCache::default(),
+            opened_versions: OpenedVersions::default(),
             change_lock: Mutex::default(),
             read_pool: ResponseOffloader::new(runtime.clone()),
             write_pool: ResponseOffloader::new(runtime.clone()),

@@ -1,10 +1,13 @@
-//! Finds the upstreams that a change adds, and those of them that refuse connections.
+//! Finds the upstreams that a change adds, and those that refuse connections or fail their new
+//! health check.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use control::HealthCheckTrial;
 use futures_util::future::join_all;
+use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use util::url::{UrlParts, split_host_port};
 
@@ -26,6 +29,15 @@ pub(crate) async fn refusing(addresses: &BTreeSet<String>) -> Vec<&str> {
     join_all(attempts).await.into_iter().flatten().collect()
 }
 
+/// Runs the first checks once each, and describes those that fail.
+pub(crate) async fn failing_health_checks(trials: &[&HealthCheckTrial]) -> Vec<Value> {
+    let results = trials.iter().take(HEALTH_CHECKS_MAX).map(|trial| async move {
+        let error = trial.run().await?;
+        Some(json!({"service": &*trial.service, "server": trial.server(), "error": error}))
+    });
+    join_all(results).await.into_iter().flatten().collect()
+}
+
 fn addresses(object: Option<&HttpObject>) -> BTreeSet<String> {
     let Some(HttpObject::Service(service)) = object else { return BTreeSet::new() };
     let servers = service.load_balancer.iter().flat_map(|balancer| &balancer.servers);
@@ -44,5 +56,6 @@ fn tcp_address(url: &str) -> Option<String> {
 }
 
 const ADDRESSES_MAX: usize = 8;
+const HEALTH_CHECKS_MAX: usize = 64;
 /// A refusal takes one round trip, and a silent host must not hold up the form.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);

@@ -20,6 +20,20 @@ use crate::error::EditorError;
 use crate::history::Description;
 use crate::{Author, Editor, active_files, history, new_upstreams};
 
+/// What a preview does with the health checks that servers would newly get.
+#[derive(Clone, Copy)]
+pub(crate) enum HealthChecks {
+    /// Sends no request: a form previews addresses that are only half typed.
+    Count,
+    Run,
+}
+
+impl HealthChecks {
+    pub(crate) fn requested(is_requested: bool) -> Self {
+        if is_requested { Self::Run } else { Self::Count }
+    }
+}
+
 impl Editor {
     pub(super) fn preview(
         &self,
@@ -30,8 +44,9 @@ impl Editor {
         let edit = EditRequest::parse(request, principal)?;
         let (drafts, draft_result) = self.build_drafts(&edit, request, principal, settings)?;
         draft_result?;
-        let mut outcome =
-            self.preview_files(&drafts.into_files(), &Author::new(principal, request, None))?;
+        let author = Author::new(principal, request, None);
+        let checks = HealthChecks::requested(edit.run_health_checks);
+        let mut outcome = self.preview_files(&drafts.into_files(), &author, checks)?;
         if !edit.certificates.is_empty() {
             outcome["certificates"] = edit.certificates.into();
         }
@@ -42,6 +57,7 @@ impl Editor {
         &self,
         files: &[DraftedFile],
         author: &Author<'_>,
+        checks: HealthChecks,
     ) -> Result<Value, EditorError> {
         let replacements: Vec<_> = files.iter().map(|it| it.replacement.clone()).collect();
         let excerpts: Vec<_> = files.iter().map(excerpt).collect();
@@ -61,6 +77,20 @@ impl Editor {
         let refusing = self.runtime.block_on(new_upstreams::refusing(&upstreams));
         if !refusing.is_empty() {
             outcome["refusingUpstreams"] = refusing.into();
+        }
+        let trials = report.iter().flat_map(|it| &it.new_health_checks);
+        let trials =
+            Vec::from_iter(trials.filter(|it| it.is_known_server || author.hosts.is_none()));
+        match checks {
+            _ if trials.is_empty() => {}
+            HealthChecks::Count => outcome["untriedHealthChecks"] = trials.len().into(),
+            HealthChecks::Run => {
+                let failures = self.runtime.block_on(new_upstreams::failing_health_checks(&trials));
+                outcome["failingHealthChecks"] = failures.into();
+            }
+        }
+        if let Some(report) = report.as_ref().filter(|it| !it.broken_redirects.is_empty()) {
+            outcome["brokenRedirects"] = json!(report.broken_redirects);
         }
         if let Some(report) = report.as_ref().filter(|it| !it.api_exposing_routers.is_empty()) {
             outcome["opensApi"] = json!(report.api_exposing_routers);

@@ -12,7 +12,7 @@ use provider_api::MergedProviderConfig;
 use routing::rule::{Rule, RuleSyntax};
 use routing::split_name;
 
-use crate::object_graph::{ObjectGraph, ObjectId};
+use crate::object_graph::{HttpObject, ObjectGraph, ObjectId};
 
 /// Returns `None` if the configuration is small, or if the change may affect any hostname.
 pub(crate) fn select(
@@ -41,6 +41,9 @@ pub(crate) fn select(
             hosts.extend(hostnames(graph, router)?);
         }
     }
+    if concerns_redirect(new, &affected, &hosts) {
+        return None;
+    }
     let wildcards: HashSet<String> = hosts.iter().map(|it| wildcard_for(it)).collect();
     let overlaps = |host: &String| {
         hosts.contains(host) || wildcards.contains(host) || hosts.contains(&wildcard_for(host))
@@ -64,6 +67,24 @@ pub(crate) fn select(
     let roots = || roots.iter().copied().cloned();
     let kept = &old.reachable_from(roots()) | &new.reachable_from(roots());
     Some(updates.each_ref().map(|side| side.iter().map(|it| retain(it, &kept)).collect()))
+}
+
+/// Returns `true` if an affected object redirects, or if a redirect may lead to one of `hosts`.
+/// Following it needs the sites on its way.
+fn concerns_redirect(
+    graph: &ObjectGraph,
+    affected: &BTreeSet<&ObjectId>,
+    hosts: &HashSet<String>,
+) -> bool {
+    let used = graph.reachable_from(affected.iter().copied().cloned());
+    graph.0.iter().any(|(id, object)| {
+        let HttpObject::Middleware(middleware) = object else { return false };
+        middleware.redirect_regex.as_ref().is_some_and(|redirect| {
+            let destination = redirect.replacement.to_ascii_lowercase();
+            used.contains(id)
+                || hosts.iter().any(|it| destination.contains(it.trim_start_matches('*')))
+        })
+    })
 }
 
 /// Returns `true` if a finding, or its hint, depends on objects that [`select`] omits.

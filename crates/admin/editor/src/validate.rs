@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use config::Diagnostic;
 use config::dynamic::Middleware;
+use control::HealthCheckTrial;
 use provider_api::MergedProviderConfig;
+use serde::Serialize;
 use serde_json::Value;
 
 pub use super::api_request::CallerRoute;
@@ -49,4 +51,26 @@ pub struct ValidationReport {
     pub locks_out_caller: bool,
     /// The routers that would newly publish the API without access control.
     pub api_exposing_routers: BTreeSet<String>,
+    /// The redirects that would newly fail.
+    pub broken_redirects: Vec<BrokenRedirect>,
+    /// The health checks that servers would newly get. None of them has run.
+    pub new_health_checks: Vec<HealthCheckTrial>,
+}
+
+/// A redirect to a site of this proxy that reaches no page.
+#[derive(PartialEq, Serialize)]
+pub struct BrokenRedirect {
+    /// A URL that is redirected.
+    pub url: String,
+    /// The URL at which the redirects fail.
+    pub end: String,
+    pub reason: RedirectFailure,
+}
+
+/// Why redirects reach no page.
+#[derive(PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RedirectFailure {
+    Loop,
+    NotServed,
 }

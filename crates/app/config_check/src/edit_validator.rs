@@ -9,8 +9,8 @@ use std::time::{Duration, Instant, SystemTime};
 use config::Diagnostic;
 use config::dynamic::Middleware;
 use config::static_config::StaticConfiguration;
-use control::{ApiRoute, ControlPlaneState, EvaluatedConfig, GuardLookup};
-use editor::{CallerRoute, ConfigValidator, ValidationReport};
+use control::{ApiRoute, ControlPlaneState, EvaluatedConfig, GuardLookup, HealthCheckTrial};
+use editor::{BrokenRedirect, CallerRoute, ConfigValidator, RedirectFailure, ValidationReport};
 use exchange::MiddlewareFactory;
 use explain::diff::{
     ChangeKind, ConfigDiff, DiffInput, GuardLoss, RoutingChange, compare_with_deadline,
@@ -22,7 +22,7 @@ use registry::MiddlewareAndServiceFactory;
 use tokio::sync::watch;
 use util::url::UrlParts;
 
-use crate::{lockout, offline_evaluation};
+use crate::{broken_redirects, lockout, offline_evaluation};
 
 /// Validates changes against the active configuration.
 pub struct ActiveConfigValidator {
@@ -75,10 +75,15 @@ impl ConfigValidator for ActiveConfigValidator {
             compare_with_deadline(&sides.0, &sides.1, Some(Instant::now() + COMPARISON_TIMEOUT));
         let locks_out_caller =
             lockout::may_lock_out(configuration, way, [(&before, &old), (&now, &new)]);
+        let broken_redirects = broken_redirects::find([(&before, &old), (&now, &new)]);
         ValidationReport {
             findings: added_diagnostics(&was, is),
             route_changes: comparison.to_json(),
-            summary: summarize_lost_guards(&comparison.lost_guards) + &summarize_diff(&comparison),
+            summary: summarize_lost_guards(&comparison.lost_guards)
+                + &summarize_broken_redirects(&broken_redirects)
+                + &summarize_diff(&comparison),
+            broken_redirects,
+            new_health_checks: HealthCheckTrial::find(&old, &new),
             locks_out_caller,
             api_exposing_routers: routers_reaching_api(
                 &new.api_routes(configuration) - &old.api_routes(configuration),
@@ -170,8 +175,21 @@ fn summarize_lost_guards(losses: &[GuardLoss]) -> String {
         let client = loss.request.from.as_ref().map(|it| format!(" from {it}")).unwrap_or_default();
         format!("{}{client} loses access control ({}); ", subject(&loss.request), names.join(", "))
     };
-    let text: String = losses.iter().take(SUMMARY_ITEMS_MAX).map(clause).collect();
-    match losses.len().saturating_sub(SUMMARY_ITEMS_MAX) {
+    join_clauses(losses, clause)
+}
+
+fn summarize_broken_redirects(redirects: &[BrokenRedirect]) -> String {
+    join_clauses(redirects, |BrokenRedirect { url, end, reason }| match reason {
+        RedirectFailure::Loop => format!("`{url}` redirects in a loop; "),
+        RedirectFailure::NotServed => {
+            format!("`{url}` redirects to `{end}`, which is not served; ")
+        }
+    })
+}
+
+fn join_clauses<T>(items: &[T], clause: impl Fn(&T) -> String) -> String {
+    let text: String = items.iter().take(SUMMARY_ITEMS_MAX).map(clause).collect();
+    match items.len().saturating_sub(SUMMARY_ITEMS_MAX) {
         0 => text,
         more => format!("{text}likewise {more} more; "),
     }

@@ -7,12 +7,13 @@
 //!
 //! - Loading and evaluation: `load_config.rs`, `input_files.rs`, `offline_evaluation.rs`
 //! - A new version of a file, among the others of its directory: `candidate_files.rs`
-//! - Validating the editor's changes: `edit_validator.rs`, `lockout.rs`
+//! - Validating the editor's changes: `edit_validator.rs`, `lockout.rs`, `broken_redirects.rs`
 //! - Checking as the service user: `run_as_service.rs`; permission hints are in
 //!   `crates/control_plane/provider_api/src/file_error_hints.rs`
 //! - Output: `diagnostic_output.rs`, `sarif.rs`
 
 mod candidate_files;
+mod broken_redirects;
 mod config_under_check;
 pub mod diagnostic_output;
 pub mod edit_validator;

@@ -18,8 +18,10 @@ mod host_restrictions;
 mod large_preview;
 mod lockout;
 mod lost_guards;
+mod merging;
 mod open_api;
 mod other_files;
+mod preview_trials;
 mod required_login;
 mod secrets;
 mod settings;
@@ -418,7 +420,8 @@ fn invalid_edits_are_rejected_with_a_reason() {
         );
         stage.refused(answer, (status, reason), &before);
     }
-    assert_eq!(stage.history().len(), 0);
+    // The file that was created by hand has an entry.
+    assert!(stage.history().iter().all(|entry| entry["who"].is_null()));
 }
 
 #[test]

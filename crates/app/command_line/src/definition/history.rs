@@ -29,7 +29,7 @@ const UNDO: Command = Command {
     action: Some(Action::HistoryUndo),
     summary: "Undo one change",
     description: &[
-        "Undoes one change, with the dashboard's checks. It fails if the same lines have changed \
+        "Undoes one change, with the dashboard's checks. It fails if the same value has changed \
          since, or if the result has new errors. If it removes access control, it says so first, and \
          asks on a terminal.",
     ],

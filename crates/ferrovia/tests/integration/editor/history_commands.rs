@@ -31,7 +31,7 @@ fn history_commands_list_changes_and_undo_only_what_is_unchanged() {
         stage
             .applied(json!([{"path": ["http", "services", "s", "answer", "body"], "value": body}]));
     }
-    check_refused(&stage, "undo 1", "modified after change 1");
+    check_refused(&stage, "undo 1", r#"(now "second", and would become "shop")"#);
     check_refused(&stage, "undo 9", "change not found");
     run(&stage, "undo 2").expect("an undo");
     assert_eq!(stage.0.get("r", "/").1, "first");
