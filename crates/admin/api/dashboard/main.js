@@ -102,6 +102,8 @@ addEventListener("unhandledrejection", (event) => {
 function open(isFirst) {
   // Other anchors are places on the page.
   if (location.hash && !location.hash.startsWith("#/")) return;
+  // A form with unsaved input may keep its page.
+  if (!dispatchEvent(new Event("beforeleave", { cancelable: true }))) return;
   const [path, query = ""] = location.hash.slice(2).split("?");
   const segments = path ? path.split("/").map(decode) : [];
   const [show, entry] = find(segments);

@@ -9,12 +9,14 @@ mod recorded_sites;
 mod settings;
 mod site_fields;
 mod site_history;
+mod site_lifecycle;
 mod site_options;
 mod site_routing;
 mod site_staging;
 mod sites;
 mod stale_pages;
 mod users;
+mod unsaved_input;
 mod waf_allow;
 
 use std::fs;
@@ -308,9 +310,6 @@ fn save_does_not_overwrite_a_concurrent_change() {
     desk.browser.wait_for("document.querySelector('.row.added')");
     let by_hand = SHOP.replace("Ask Tom", "Ask Kim");
     desk.site.replace_file("r.yml", &by_hand);
-    desk.press("Save");
-    desk.browser.wait_for_text("r.yml was changed elsewhere.");
-    assert_eq!(desk.file("r.yml"), by_hand);
     desk.press("Save");
     desk.browser.wait_for_text("No unsaved changes.");
     assert_eq!(desk.file("r.yml"), by_hand.replace("priority: 7", "priority: 8"));

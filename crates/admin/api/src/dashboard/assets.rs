@@ -136,6 +136,9 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/edit/panel.js" "pages/edit/users.js" "pages/edit/yaml.js"
     "pages/edit/cluster.js" "pages/edit/missing.js" "pages/edit/undo.js"
     "pages/edit/site/field-errors.js" "pages/edit/site/ip-ranges.js" "pages/edit/site/option-values.js"
+    "pages/edit/file-hashes.js" "pages/edit/login-again.js" "pages/edit/lost-response.js"
+    "pages/edit/merge-conflicts.js" "pages/edit/outage-warnings.js" "pages/edit/unsaved-input.js"
+    "pages/edit/site/latest.js" "pages/edit/site/merge-values.js"
     "pages/edit/site/folds.js" "pages/address-lists.js"
 ];
 /// Path prefix of the editor's assets.

@@ -23,7 +23,7 @@ const WRONG: [(&str, &str, [&str; 3]); 21] = [
     ("staging", "staging-server", ["3001", "gone@file", "htp://127.0.0.1:2"]),
     ("staging", "staging-share", ["0", "100", "ten"]),
     ("staging staging-health", "staging-health-path", ["https://a/b", "/%zz", "a b"]),
-    ("limit", "limit-paths", ["login", "/", "/log*in"]),
+    ("limit", "limit-paths", ["login", "//a", "/log*in"]),
     ("limit", "limit-average", ["10/min", "0", "1.5"]),
     ("bandwidth", "bandwidth-download", ["fast", "10Mb", "1,500k"]),
     ("bandwidth", "bandwidth-upload", ["-1", "1T", "1.5"]),

@@ -105,6 +105,26 @@ fn promote_warns_of_a_release_that_fails_before_any_user_has_met_it() {
 }
 
 #[test]
+fn promote_runs_the_health_check_of_production_on_the_new_servers() {
+    let Some(mut desk) = start(SHOP) else { return };
+    let missing =
+        MockReply { path: Some("/health".into()), status: Some(404), ..Default::default() };
+    let spec = UpstreamSpec { reply: vec![missing], ..Default::default() };
+    let new = MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an upstream");
+    let old = release("old");
+    desk.begin_staging(&old, &new.address().to_string());
+    desk.click_on("[name=health]");
+    desk.fill("Path to check", "/health");
+    desk.click_on("[name=staging-health]");
+    desk.save_site();
+    desk.open("editor/sites/r%40file/promote");
+    desk.wait_for_match(".outage", r"The new health check fails[^]*404");
+    assert_eq!(desk.browser.evaluate("document.querySelector('.panel .main').disabled"), true);
+    desk.click_on("[name=confirm-health-check]");
+    desk.browser.wait_for("!document.querySelector('.panel .main').disabled");
+}
+
+#[test]
 fn listed_address_gets_production_while_staging_is_down_and_promote_moves_all() {
     let Some(mut desk) = start(SHOP) else { return };
     let (old, new) = (release("old"), release("new"));

@@ -77,9 +77,8 @@ fn saving_the_site_form_preserves_manually_written_config() {
     desk.click_on("[name=maintenance]");
     desk.browser.wait_for_text("They will keep serving during maintenance.");
     desk.click_on("[name=confirm-access]");
-    desk.press("Save");
-    desk.browser.wait_for_text("This site was changed elsewhere");
-    assert_eq!(desk.file("r.yml"), by_hand);
+    desk.save_site();
+    assert!(desk.file("r.yml").contains("[limit, limit, r-from, r-maintenance, r-login"));
 }
 
 #[test]

@@ -9,6 +9,9 @@ let person = null;
 
 session.addEventListener("logout", () => (person = null));
 
+/** Returns the user, if that is known. */
+export const knownUser = () => person;
+
 export const bring = setToken;
 
 /** Asks the editor. */

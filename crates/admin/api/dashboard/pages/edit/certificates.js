@@ -5,8 +5,9 @@ import { failure, heading, nothing, page } from "../../parts.js";
 import { ask } from "./calls.js";
 import { uploadForm } from "./certificate-upload.js";
 import { field, input } from "./fields.js";
+import { baseOf, readFileHashes } from "./file-hashes.js";
 import { member } from "./form.js";
-import { checkUnchanged, panel } from "./panel.js";
+import { panel } from "./panel.js";
 
 /** More files than people write by hand. */
 const FILES_MAX = 100;
@@ -26,33 +27,34 @@ export function show(context, message) {
       : uploadForm(context, () => show(context, "Certificate uploaded.")),
     place,
   );
-  written(signal)
-    .then((all) => put(place, form(context, all)))
+  readFileHashes(context.person, signal)
+    .then(async (hashes) => put(place, form(context, await written(signal, hashes), hashes)))
     .catch((problem) => signal.aborted || put(place, failure(problem)))
     .finally(() => place.removeAttribute("aria-busy"));
 }
 
-/** All that are written in files which can be changed. */
-async function written(signal) {
+/** All that are written in files which can be changed. Updates `hashes` to the versions read. */
+async function written(signal, hashes) {
   const files = (await ask(["files"], {}, signal)).filter(({ reason }) => !reason);
   const isUpload = ({ file }) => file.startsWith("certificate-");
   const others = files.filter((one) => !isUpload(one)).slice(0, FILES_MAX);
   const texts = await Promise.all(
     [...files.filter(isUpload), ...others].map(({ file }) => ask(["files"], { file }, signal)),
   );
-  return texts.flatMap(({ file, value }) => {
+  return texts.flatMap(({ file, hash, value }) => {
+    hashes[file] = hash;
     const all = member(member(value, "tls"), "certificates");
     return Array.isArray(all) ? all.map((one, index) => ({ file, index, ...one })) : [];
   });
 }
 
-function form(context, all) {
+function form(context, all, hashes) {
   const { signal, person } = context;
   const certificate = input("certificate", { placeholder: "/etc/ssl/example.org.crt" });
   const key = input("key", { placeholder: "/etc/ssl/example.org.key" });
   const target = person.file ?? "editor.yml";
-  const verify = async () => checkUnchanged("The list of certificates", all, await written());
-  const outcome = panel({ signal, person, verify, done: () => show(context) });
+  const base = (changes) => baseOf(changes, hashes, person);
+  const outcome = panel({ signal, person, base, done: () => show(context) });
   const gone = new Set();
   const update = () => {
     const [certFile, keyFile] = [certificate.value.trim(), key.value.trim()];

@@ -126,7 +126,7 @@ const problemField = cm.StateField.define({
 
 const theme = [
   cm.EditorView.theme({
-    "&": { maxHeight: "65vh" },
+    "&": { maxHeight: "65vh", containerType: "inline-size" },
     "&.cm-focused": { outline: "none" },
     ".cm-scroller": { font: "inherit" },
     ".cm-content, .cm-gutter": { minHeight: "240px" },
@@ -140,7 +140,10 @@ const theme = [
       padding: "3px 10px",
       font: "13px/1.5 var(--letters)",
       whiteSpace: "normal",
+      overflowWrap: "anywhere",
       contain: "inline-size",
+      // A long line makes the content wider than the editor.
+      maxWidth: "calc(100cqw - 64px)",
       background: "var(--warning-faint)",
       borderLeft: "3px solid var(--warning)",
     },

@@ -5,6 +5,7 @@ import { h, put } from "../../dom.js";
 import { failure, heading, page } from "../../parts.js";
 import { schema } from "./calls.js";
 import { field, input } from "./fields.js";
+import { baseOf, readFileHashes } from "./file-hashes.js";
 import { form } from "./form.js";
 import { https, references, WORDS } from "./object.js";
 import { optionLabel } from "./option-labels.js";
@@ -20,13 +21,14 @@ export async function show({ main, path: [protocol, kind], signal, person }) {
   const title = protocol === "http" ? `New ${word}` : `New ${protocol.toUpperCase()} ${word}`;
   put(main, heading(title, { above }), place);
   try {
+    const hashes = await readFileHashes(person, signal);
     const [options, around, taken] = await Promise.all([
       schema(signal),
       references(protocol, signal),
       list([protocol, kind], { per_page: 1000 }, signal),
     ]);
     const names = new Set(taken.items.map(({ name }) => name));
-    put(place, sheet({ protocol, kind, signal, person, options, names, word, ...around }));
+    put(place, sheet({ protocol, kind, signal, person, options, names, word, hashes, ...around }));
     place.querySelector("input")?.focus();
   } catch (problem) {
     if (!signal.aborted) put(place, failure(problem));
@@ -34,7 +36,7 @@ export async function show({ main, path: [protocol, kind], signal, person }) {
   place.removeAttribute("aria-busy");
 }
 
-function sheet({ protocol, kind, signal, person, options, names, word, lists, known }) {
+function sheet({ protocol, kind, signal, person, options, names, word, hashes, lists, known }) {
   const prefix = `${protocol}.${kind}.<name>`;
   const name = input("name", { required: true, input: () => update() });
   const sections = kind === "routers" ? [] : kindsOf(prefix, options);
@@ -51,6 +53,7 @@ function sheet({ protocol, kind, signal, person, options, names, word, lists, kn
     signal,
     person,
     idle: `Enter a name for the ${word}.`,
+    base: (changes) => baseOf(changes, hashes, person),
     done: () => {
       location.hash = page([protocol, kind, `${name.value.trim()}@file`]);
     },
@@ -106,7 +109,8 @@ function sheet({ protocol, kind, signal, person, options, names, word, lists, kn
     // Some do their work without any option.
     if (!changes.length && what.value)
       changes.push({ path: [protocol, kind, key, what.value], value: {} });
-    outcome.update(changes);
+    // Without a file, they would go into an object that has got this name meanwhile.
+    outcome.update(changes.map((one) => ({ ...one, file: person.file })));
   }
 
   const submit = (event) => {

@@ -5,18 +5,17 @@ import { list } from "../../api.js";
 import { h, put, write } from "../../dom.js";
 import { several } from "../../format.js";
 import { mark, page } from "../../parts.js";
-import { ask, call } from "./calls.js";
+import { ask } from "./calls.js";
 import { codeEditor } from "./code-editor.js";
-import { EDIT_CALLS, panel } from "./panel.js";
+import { reopen } from "./link.js";
+import { panel } from "./panel.js";
+import { textDrafts } from "./unsaved-input.js";
 
 /**
- * @typedef {{ file: string, hash: string, text: string, reason?: string }} ConfigFile
+ * @typedef {import("./unsaved-input.js").ConfigFile} ConfigFile
  * @typedef {{ severity: string, message: string, hint?: string,
  *   place?: { file?: string, line?: number } }} Finding
  */
-
-/** @type {Map<string, { hash: string, text: string }>} Unsaved texts, until the page reloads. */
-const drafts = new Map();
 
 /**
  * Shows the editor for a file.
@@ -29,21 +28,23 @@ const drafts = new Map();
  * @param {Record<string, string>} context.reasons Labels for the reasons why a file is read-only.
  */
 export async function show({ place, file, query, signal, person, reasons }) {
-  /** @type {ConfigFile} */
-  const saved = await ask(["files"], { file }, signal);
+  const draft = textDrafts.get(file);
+  /** @type {ConfigFile} The version that the text is an edit of. The API merges later ones. */
+  let saved = draft?.opened ?? (await ask(["files"], { file }, signal));
   // A syntax error can be fixed here.
   const lock = saved.reason === "syntax" ? null : saved.reason;
   const cursor = h("p", { class: "muted" }, several(saved.text.split("\n").length, "line"));
   const showSavedProblems = async () => {
     const { items } = await list(["diagnostics"], { search: file, node: "_local" }, signal);
-    if (!drafts.has(file)) editor.showProblems(problemsIn(file, items));
+    if (!textDrafts.has(file)) editor.showProblems(problemsIn(file, items));
   };
   const onInput = () => {
     const text = editor.text();
     outcome.update(text === saved.text ? [] : [{ file, text }]);
-    drafts.set(file, { hash: saved.hash, text });
+    textDrafts.set(file, { opened: saved, text });
+    discard.hidden = text === saved.text;
     if (text !== saved.text) return;
-    drafts.delete(file);
+    textDrafts.delete(file);
     showSavedProblems();
   };
   const editor = codeEditor({
@@ -54,27 +55,29 @@ export async function show({ place, file, query, signal, person, reasons }) {
     onCursor: (line, column) => write(cursor, `Line ${line}, column ${column}`),
     signal,
   });
-  // The text replaces the whole file, so `If-Match` has the version that the user knows of. A
-  // preview's hash may be that of a later one.
-  let knownHash = saved.hash;
-  const apply = (/** @type {object} */ body) =>
-    call(["apply"], body, undefined, [knownHash]).catch((/** @type {any} */ problem) => {
-      if (problem.answer?.reason === "changed") knownHash = problem.answer.files[0].hash;
-      throw problem;
-    });
+  const startOver = () => {
+    if (!confirm(`Discard your changes to ${file}?`)) return;
+    textDrafts.delete(file);
+    reopen();
+  };
+  const attributes = { type: "button", class: "button", hidden: true, click: startOver };
+  const discard = h("button", attributes, "Discard changes");
   const outcome = panel({
     signal,
     person,
-    calls: { ...EDIT_CALLS, apply },
-    more: null,
+    base: () => ({ [file]: saved.hash }),
+    // The text outlives this page.
+    guardsInput: false,
+    // Not in `done`, which a page that was left during the save does not get.
+    onSaved: () => textDrafts.delete(file),
+    more: discard,
     toLine: (/** @type {number} */ line, column = 1) => {
       const click = () => editor.goTo(line, column);
       return h("button", { type: "button", class: "button", click }, `Line ${line}`);
     },
-    done: (/** @type {{ files: ConfigFile[] }} */ { files }) => {
-      const written = files.find((one) => one.file === file);
-      editor.replace(Object.assign(saved, written).text);
-      knownHash = saved.hash;
+    done: async () => {
+      saved = await ask(["files"], { file }, signal);
+      editor.replace(saved.text);
       onInput();
       write(cursor, "Saved.");
     },
@@ -89,9 +92,7 @@ export async function show({ place, file, query, signal, person, reasons }) {
   const head = header(file, lock && (reasons[lock] ?? lock));
   const parts = [head, editor.node, cursor, lock ? null : outcome.node];
   put(place, h("form", { class: "file", submit }, parts));
-  const draft = drafts.get(file);
-  drafts.delete(file);
-  if (draft?.hash === saved.hash) editor.replace(draft.text);
+  if (draft) editor.replace(draft.text);
   const line = Number(query.get("line"));
   if (line) editor.goTo(line, Number(query.get("column")) || 1);
   await showSavedProblems();

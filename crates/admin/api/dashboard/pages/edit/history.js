@@ -24,8 +24,7 @@ export function show({ main, signal, person }) {
       const all = await ask(["history"], {}, signal);
       place.removeAttribute("aria-busy");
       if (!all.length) return void put(place, nothing("No edits yet."));
-      const effective = all.filter(({ lost }) => !lost);
-      const undone = new Set(effective.map(({ undoesId, undoes }) => undoesId ?? undoes));
+      const undone = undoneEntries(all);
       const marked = (one) => ({ ...one, isUndone: undone.has(one.id ?? one.number) });
       fill(all.slice(0, SHOWN_MAX).map(marked));
       if (entries.parentElement !== place) put(place, entries);
@@ -35,6 +34,14 @@ export function show({ main, signal, person }) {
     }
   }
   keep(signal, 30, "configuration", load);
+}
+
+/** Returns the IDs of the changes that are reverted now. `entries` are newest first. */
+function undoneEntries(entries) {
+  const undone = new Set();
+  for (const { id, number, undoesId, undoes, lost } of entries)
+    if (!lost && !undone.has(id ?? number)) undone.add(undoesId ?? undoes);
+  return undone;
 }
 
 function row(entry, person, changed) {
@@ -56,6 +63,9 @@ function row(entry, person, changed) {
   const hold = h("button", { type: "button", class: "button main", click: confirm }, "Confirm");
   const state = h("span", { class: "muted" });
   const loss = h("p", { class: "bad" }, "Lost a conflict, not in effect");
+  const isOwn = who === person.name;
+  const mayUndo = person.role !== "viewer" && (isOwn || !person.hosts);
+  const mayConfirm = person.role === "owner" || (mayUndo && isOwn);
   const names = files.map(({ file }) => file).join(", ");
   const node = h(
     "li",
@@ -83,7 +93,7 @@ function row(entry, person, changed) {
         text ? lines(text) : null,
       ),
     ),
-    h("div", { class: "buttons" }, state, hold, person.role === "viewer" ? null : back),
+    h("div", { class: "buttons" }, state, mayConfirm && hold, mayUndo && back),
   );
   const update = ({ keepBefore, isUndone, lost }) => {
     const isOpen = !lost && keepBefore && timeUntil(keepBefore) > 0;

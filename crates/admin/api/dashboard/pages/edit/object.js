@@ -10,7 +10,7 @@ import { elsewhere } from "./elsewhere.js";
 import { liftedLimits } from "./emptied-options.js";
 import { field, input, proposals } from "./fields.js";
 import { form, member, tlsOf } from "./form.js";
-import { checkUnchanged, panel, sentence } from "./panel.js";
+import { panel, sentence } from "./panel.js";
 
 const KNOWN_MAX = 500;
 
@@ -47,11 +47,11 @@ export async function read([protocol, kind, id], signal) {
   const { found, line } = id.endsWith("@file") ? await locate(place, signal) : {};
   if (!found) return seen;
   if (found.reason) return { ...seen, reason: found.reason, shown: found.file, line };
-  const { value } = await ask(["files"], { file: found.file }, signal);
+  const { value, hash } = await ask(["files"], { file: found.file }, signal);
   const name = id.replace(/@file$/, "");
   const all = member(member(value, protocol), kind);
   const isThere = all && name in all;
-  return isThere ? { ...seen, value: all[name], file: found.file, line } : seen;
+  return isThere ? { ...seen, value: all[name], file: found.file, hash, line } : seen;
 }
 
 /** Finds the editor's file and the line of a source location. */
@@ -117,7 +117,7 @@ function changeable(known) {
     signal,
     person,
     findLifted: liftedLimits,
-    verify: async () => checkUnchanged(`${WORDS[kind]} ${name}`, value, (await read(path)).value),
+    base: () => ({ [file]: known.hash }),
     done: () => show({ main, path, signal, person }),
     more: h("button", { type: "button", class: "button", click: remove }, "Delete…"),
   });
@@ -264,11 +264,13 @@ async function routersUsing(protocol, kind, name, signal) {
   return object?.usedBy ?? [];
 }
 
-function removal({ signal, person, protocol, kind, id, file, base, rest, back }) {
+function removal({ signal, person, protocol, kind, id, file, hash, base, rest, back }) {
   const outcome = panel({
     signal,
     person,
     label: "Delete",
+    base: () => ({ [file]: hash }),
+    guardsInput: false,
     done: () => {
       location.hash = page([protocol, kind]);
     },

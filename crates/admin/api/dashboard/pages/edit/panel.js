@@ -1,19 +1,28 @@
 // What a change would do, and the button that makes it.
 
+import { connection } from "../../api.js";
 import { h, put } from "../../dom.js";
 import { untilEnd } from "../../format.js";
 import { finding, mark, page, prose } from "../../parts.js";
+import { session } from "../../session.js";
 import { call } from "./calls.js";
 import { liftedLimitsWarning, liftedMiddlewareLimits } from "./emptied-options.js";
 import { countDown } from "./keep.js";
 import { lines } from "./lines.js";
+import { logInAgain } from "./login-again.js";
 import { lostGuardsWarning } from "./lost-guards.js";
+import { awaitSaved, findSaved, mayHideSuccess } from "./lost-response.js";
+import { conflictNotice, fileConflict } from "./merge-conflicts.js";
 import { openApiWarning } from "./open-api.js";
+import { healthCheckWarning, redirectWarning } from "./outage-warnings.js";
 import { beginSave } from "./pending-save.js";
+import { guardInput } from "./unsaved-input.js";
 
 const PAUSE_MS = 250;
 const BUTTON_BAR_HEIGHT = 80;
-export const EDIT_CALLS = {
+/** How often a save starts over because a file has changed since its preview. */
+const ATTEMPTS_MAX = 3;
+const EDIT_CALLS = {
   preview: (body, signal) => call(["preview"], body, signal),
   apply: (body, hashes) => call(["apply"], body, undefined, hashes),
 };
@@ -24,6 +33,10 @@ export const EDIT_CALLS = {
  * the changes, or a text that says what is missing. `verify` may throw to prevent saving.
  * `findLifted` returns the emptied options that need a confirmation. `calls` preview and apply.
  * `place` may show findings at their fields, and returns the `remaining` ones and a field's `label`.
+ * `base` returns the hashes of the files that the changes were made for. `replan` may pass new changes
+ * to `update` if the files have changed since, and tells whether it has. With `gatesOnHealthChecks`,
+ * new health checks run at once, and a failure needs a confirmation. Without it, they run on Save.
+ * Unlike `done`, `onSaved` is also called if the user has left the page.
  */
 export function panel({
   signal,
@@ -37,6 +50,11 @@ export function panel({
   findLifted = liftedMiddlewareLimits,
   calls = EDIT_CALLS,
   place = (remaining) => ({ remaining }),
+  base = (_changes) => ({}),
+  replan = async () => false,
+  gatesOnHealthChecks = false,
+  guardsInput = true,
+  onSaved = () => {},
 }) {
   const mayChange = person.role !== "viewer";
   if (!mayChange) idle = "You have read-only access.";
@@ -63,9 +81,22 @@ export function panel({
   let turn = 0;
   let confirmOpenApi = false;
   let mayLift = false;
+  let mayFailChecks = false;
   let isSaving = false;
+  let hasChanges = false;
+  /** The user's choice between conflicting values. */
+  let resolve;
+  /** A save that may have succeeded. */
+  let unanswered = null;
+  const markSaved = guardInput(node, () => guardsInput && hasChanges && !isSaving);
 
-  const needsConfirmation = (answer) => !mayLift || (Boolean(answer.opensApi) && !confirmOpenApi);
+  const needsConfirmation = (answer) =>
+    !mayLift || !mayFailChecks || (Boolean(answer.opensApi) && !confirmOpenApi);
+
+  const request = () => ({ changes: wanted, base: base(wanted), resolve });
+
+  const preview = (runHealthChecks) =>
+    calls.preview({ ...request(), runHealthChecks }, isSaving ? undefined : signal);
 
   const way = (file, line, column) => (toLine ? toLine(line, column) : linkTo(file, line, column));
 
@@ -74,14 +105,20 @@ export function panel({
   /** Asks what the changes would do; `null` if they cannot be made. */
   async function look() {
     const mine = ++turn;
-    const changes = wanted;
     try {
-      const answer = await calls.preview({ changes }, isSaving ? undefined : signal);
+      const answer = await preview(gatesOnHealthChecks);
       if (mine === turn) tell(answer);
       return mine === turn ? answer : null;
     } catch (problem) {
       if ((signal.aborted && !isSaving) || mine !== turn) return null;
-      refuse(problem);
+      // The changes may fail only because they were planned for files that have changed.
+      const mayBeOutdated = !resolve && [409, 422].includes(problem.status);
+      try {
+        if (mayBeOutdated && (await replan())) return isSaving && wanted ? look() : null;
+        if (mine === turn) refuse(problem);
+      } catch (error) {
+        if (mine === turn) refuse(error);
+      }
       return null;
     }
   }
@@ -93,7 +130,14 @@ export function panel({
     const { lostGuards } = answer.routes;
     const lifted = findLifted(wanted ?? [], Boolean(lostGuards));
     mayLift = !lifted.length;
+    const failing = answer.failingHealthChecks ?? [];
+    mayFailChecks = !gatesOnHealthChecks || !failing.length;
+    const acceptFailures = (isConfirmed) => {
+      mayFailChecks = isConfirmed;
+      save.disabled = needsConfirmation(answer);
+    };
     const isSame = !answer.files.length;
+    hasChanges = !isSame;
     const headline =
       answer.headline && h("b", { class: "headline" }, sentence(`Preview: ${answer.headline}`));
     put(summary, isSame ? idle : [headline, sentence(answer.summary)]);
@@ -103,6 +147,8 @@ export function panel({
         h("p", {}, h("b", {}, names.join(", ")), `: issued by ${issuer}, ${untilEnd(notAfter)}.`),
       ),
       lostGuards && lostGuardsWarning(lostGuards),
+      failing.length > 0 && healthCheckWarning(failing, gatesOnHealthChecks ? acceptFailures : null),
+      answer.brokenRedirects && redirectWarning(answer.brokenRedirects),
       answer.refusingUpstreams?.map((address) =>
         h("p", { class: "notice" }, `The new upstream ${address} refuses connections.`),
       ),
@@ -131,8 +177,10 @@ export function panel({
 
   function refuse({ message, status, answer = {} }) {
     seen = null;
-    // The same changes may succeed once the API responds again.
-    save.disabled = !(status === 0 || status >= 500);
+    if (answer.conflicts) return showConflicts(answer);
+    // The same changes may succeed once the API responds again, or once the form has loaded again.
+    save.disabled = !(!status || status >= 500);
+    const logIn = h("button", { type: "button", class: "button", click: logInAgain }, "Log in");
     const { remaining, label } = place(answer.findings ?? []);
     put(summary, "Cannot save these changes.", label ? ` Correct “${label}”.` : null);
     const { file, line, column } = answer;
@@ -147,8 +195,22 @@ export function panel({
             { class: "refusal" },
             mark("error", "Error", true),
             h("p", {}, sentence(message), file && line ? [" ", way(file, line, column)] : null),
+            answer.reason === "login" ? logIn : null,
           ),
     );
+  }
+
+  function showConflicts({ conflicts, hashes }) {
+    const choose = (keep) => {
+      expect();
+      resolve = { keep, hashes };
+      look();
+    };
+    save.disabled = true;
+    publish([]);
+    put(summary, hashes ? "Not saved. Your input is still here." : "Cannot undo this change.");
+    put(troubles, conflictNotice(conflicts.map(fileConflict), hashes ? choose : null));
+    put(what);
   }
 
   /** Discards the preview. Save can be pressed before the next one arrives. */
@@ -156,6 +218,7 @@ export function panel({
     clearTimeout(pause);
     turn += 1;
     seen = null;
+    hasChanges = true;
     if (!mayChange) return;
     save.disabled = isSaving;
     put(summary, h("span", { class: "busy" }, isSaving ? "Saving…" : "Checking your changes…"));
@@ -166,31 +229,89 @@ export function panel({
     put(summary, h("span", { class: "busy" }, "Saving…"));
   }
 
-  /** Returns the API's response, or nothing if the panel shows why it has not saved. */
-  async function commit() {
-    const changes = wanted;
-    const wasShown = Boolean(seen);
-    const shown = changes && (seen ?? (await look()));
+  /** Returns the preview of the changes, unless the user has to read or confirm something first. */
+  async function review() {
+    let wasShown = Boolean(seen);
+    let shown = wanted && (seen ?? (await look()));
     if (!shown?.files.length || needsConfirmation(shown)) return;
-    const warning = troubles.querySelector(".lost-guards");
-    // On a phone, Save is always in view, and the warning is below the form.
-    if (warning && (!wasShown || !isInView(warning))) {
-      warning.scrollIntoView({ block: "center" });
-      save.disabled = false;
-      return void put(summary, "Not saved yet. Review the warning, and confirm with the button.");
+    if (shown.untriedHealthChecks) {
+      showSaving();
+      const tried = await preview(true);
+      if (tried.failingHealthChecks?.length) {
+        tell((shown = tried));
+        wasShown = false;
+      }
     }
-    showSaving();
+    const warning = troubles.querySelector(".lost-guards, .outage:not(:has(input))");
+    // On a phone, Save is always in view, and the warning is below the form.
+    if (!warning || (wasShown && isInView(warning))) return shown;
+    warning.scrollIntoView({ block: "center" });
+    save.disabled = needsConfirmation(shown);
+    put(summary, "Not saved yet. Review the warning, and confirm with the button.");
+  }
+
+  /** Returns the API's response, or the save's entry in the history if that response is lost. */
+  async function send(shown) {
+    const sent = { preview: shown, author: person.name, sentAt: Date.now() };
+    const hashes = shown.files.map(({ hash }) => hash);
     try {
-      await verify();
-      const hashes = shown.files.map(({ hash }) => hash);
-      return await calls.apply({ changes, confirmOpenApi }, hashes);
+      return await calls.apply({ ...request(), confirmOpenApi }, hashes);
     } catch (problem) {
-      if (problem.answer?.reason !== "changed") return refuse(problem);
-      await look();
-      const names = problem.answer.files.map(({ file }) => file).join(", ");
-      put(summary, `${names} was changed elsewhere. Review the diff and save again.`);
+      if (!mayHideSuccess(problem)) throw problem;
+      const isRefused = Boolean(problem.answer?.reason);
+      if (!isRefused) unanswered = sent;
+      return (await (isRefused ? findSaved(sent) : awaitSaved(sent))) ?? Promise.reject(problem);
     }
   }
+
+  /** Returns the result of the save, or nothing if the panel shows why it has not saved. */
+  async function commit(attempt = 1) {
+    try {
+      const earlier = unanswered && (await findSaved(unanswered));
+      if (earlier) return earlier;
+      if (wanted && !resolve) await replan();
+      const shown = await review();
+      if (!shown) return;
+      showSaving();
+      await verify();
+      return await send(shown);
+    } catch (problem) {
+      if (problem.answer?.reason === "changed" && attempt < ATTEMPTS_MAX) {
+        seen = null;
+        return commit(attempt + 1);
+      }
+      refuse(problem.answer?.reason === "changed" ? { message: problem.message } : problem);
+      if (unanswered && connection.lostSince)
+        put(summary, "Ferrovia has not responded, so your changes may or may not be saved.");
+    }
+  }
+
+  function recordSave(answer) {
+    wanted = unanswered = null;
+    markSaved();
+    onSaved();
+    if (answer.keepBefore) countDown(answer);
+  }
+
+  async function finish(answer) {
+    await done(answer);
+    // What had the focus may be gone.
+    if (document.activeElement === document.body)
+      document.querySelector("#main").focus({ preventScroll: true });
+  }
+
+  async function checkUnanswered() {
+    const sent = unanswered;
+    if (!sent || isSaving || connection.lostSince) return;
+    const entry = await findSaved(sent).catch(() => null);
+    if (entry === null || sent !== unanswered || isSaving) return;
+    if (!entry) return void put(summary, "Your changes were not saved. Save them again.");
+    recordSave(entry);
+    await finish(entry);
+  }
+
+  connection.addEventListener("change", checkUnanswered, { signal });
+  session.addEventListener("resume", () => wanted && node.isConnected && look(), { signal });
 
   return {
     node,
@@ -199,6 +320,9 @@ export function panel({
     update(next) {
       expect();
       const isMissing = typeof next === "string";
+      hasChanges = isMissing || next.length > 0;
+      resolve = undefined;
+      unanswered = null;
       wanted = isMissing || !next.length || !mayChange ? null : next;
       if (!wanted) {
         put(summary, isMissing ? sentence(next) : idle);
@@ -228,26 +352,12 @@ export function panel({
         troubles.firstChild ??
         summary;
       end(answer ? undefined : reason.textContent);
-      if (answer?.keepBefore) countDown(answer);
+      if (answer) recordSave(answer);
       if (signal.aborted) return;
       focused.focus({ preventScroll: true });
-      if (!answer) return;
-      wanted = null;
-      await done(answer);
-      // What had the focus may be gone.
-      if (document.activeElement === document.body)
-        document.querySelector("#main").focus({ preventScroll: true });
+      if (answer) await finish(answer);
     },
   };
-}
-
-/**
- * Throws if what a form was made from has changed. A form writes whole lists and list positions, and
- * `If-Match` covers only the time since the preview.
- */
-export function checkUnchanged(subject, before, now) {
-  if (JSON.stringify(before) !== JSON.stringify(now))
-    throw new Error(`${subject} was changed elsewhere since you opened it. Reload the page.`);
 }
 
 /** Puts a question beside a panel, whose button answers it. */
@@ -256,7 +366,8 @@ export function confirmationForm(outcome, ...question) {
     event.preventDefault();
     outcome.apply();
   };
-  return h("form", { class: "site", submit }, h("div", { class: "sheet" }, question), outcome.node);
+  const sheet = h("div", { class: "sheet confirmation" }, question);
+  return h("form", { class: "site", submit }, sheet, outcome.node);
 }
 
 function isInView(node) {

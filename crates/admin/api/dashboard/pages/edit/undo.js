@@ -42,7 +42,7 @@ function undoForm({ id, number, time, who, headline, summary }, href, context) {
     toLine: null,
     done: () => (location.hash = href),
     calls: {
-      preview: (_, signal) => call([...path, "preview"], {}, signal),
+      preview: ({ runHealthChecks }, signal) => call([...path, "preview"], { runHealthChecks }, signal),
       apply: ({ confirmOpenApi }, hashes) => call([...path, "undo"], { confirmOpenApi, hashes }),
     },
   });

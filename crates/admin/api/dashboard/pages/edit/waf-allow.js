@@ -8,7 +8,7 @@ import { me } from "./calls.js";
 import "./editor.js";
 import { member } from "./form.js";
 import { read } from "./object.js";
-import { checkUnchanged, panel } from "./panel.js";
+import { panel } from "./panel.js";
 
 /** @typedef {import("../waf.js").Remedy} Remedy */
 
@@ -26,14 +26,12 @@ export async function allowPanel(id, signal, done) {
   if (!person)
     return { hint: [h("a", { href: page(["editor"]) }, "Log in"), " to save this from here."] };
   if (person.role === "viewer") return { hint: "You have read-only access." };
-  /** @type {{ file?: string, value: unknown }} */
-  const { file, value } = await read(["http", "middlewares", id], signal);
+  /** @type {{ file?: string, hash?: string, value: unknown }} */
+  const { file, hash, value } = await read(["http", "middlewares", id], signal);
   const waf = member(value, "waf");
   if (!file || waf === undefined) return { hint: "The editor cannot change this middleware." };
 
-  const verify = async () =>
-    checkUnchanged(`Middleware ${id}`, value, (await read(["http", "middlewares", id])).value);
-  const outcome = panel({ signal, person, done, verify, more: null, toLine: null });
+  const outcome = panel({ signal, person, done, base: () => ({ [file]: hash }), more: null, toLine: null });
   /** @param {Event} event */
   const submit = (event) => {
     event.preventDefault();

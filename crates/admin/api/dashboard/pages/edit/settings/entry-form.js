@@ -4,6 +4,7 @@
 import { h, put } from "../../../dom.js";
 import { field, input, select } from "../fields.js";
 import { sentence } from "../panel.js";
+import { guardInput } from "../unsaved-input.js";
 
 /**
  * @typedef {Record<"key" | "label" | "hint" | "example", string>
@@ -73,7 +74,7 @@ export function entryForm({ kinds, entries, entry, options, save, close }) {
   kind.addEventListener("change", showFields);
   showFields();
   const cancel = h("button", { type: "button", class: "button", click: close }, "Cancel");
-  return h(
+  const form = h(
     "form",
     { class: "sheet", submit, input: update },
     h("h2", {}, entry ? `Edit ${entry.name}` : `New ${options.noun}`),
@@ -83,6 +84,8 @@ export function entryForm({ kinds, entries, entry, options, save, close }) {
     error,
     h("div", { class: "buttons" }, button, cancel),
   );
+  guardInput(form, () => !button.disabled);
+  return form;
 }
 
 /**

@@ -5,7 +5,6 @@ import { fullName, listed, lookUp } from "./catalog.js";
 import { parseExemptions } from "./exemption-rule.js";
 import { ACCESS_CONTROLS } from "./features.js";
 import { ANY_HOST, ANY_PATH, InputError, parsePathRule, parseRule } from "./hostnames.js";
-import { cloneTemplate } from "./plan-clone.js";
 import { loadSite, ownObjects } from "./stored.js";
 
 /**
@@ -92,16 +91,14 @@ export function accessGaps({ address, oldAddress: old, addedPaths, values, initi
 }
 
 /**
- * Throws if the draft would overwrite an edit that was made since the form opened. From the preview
+ * Throws if a site has changed since the user was asked to confirm an action on it. From the preview
  * on, `If-Match` does this.
  * @param {Draft} draft
  */
 export async function checkCurrent(draft) {
-  const { original, created, catalog, signal } = draft;
-  const site = original ?? draft.site;
+  const { site, created, catalog, signal } = draft;
   const taken = await Promise.all(created.map(({ kind, name }) => lookUp(kind, [name], signal)));
-  const loaded = site && (await loadSite(fullName(site.router.name), catalog, signal));
-  const current = original && loaded ? cloneTemplate(loaded) : loaded;
+  const current = site && (await loadSite(fullName(site.router.name), catalog, signal));
   // Any new site starts to share the redirect's middleware.
   const [before, now] = [site, current].map((one) =>
     JSON.stringify({ ...one, redirectScheme: null }),

@@ -13,7 +13,7 @@ import { listAt } from "./stored.js";
  * @typedef {Record<string, string>} Values The form's controls by name. A switch is "on" or empty.
  * @typedef {{ file?: string, path: (string | number)[], value?: unknown, remove?: true }} Change
  * @typedef {{ role: string, hosts: string[] | null, resolvers?: string[],
- *   dnsResolvers?: string[], localResolvers?: string[], hasWafRules?: boolean }} Person
+ *   dnsResolvers?: string[], localResolvers?: string[], hasWafRules?: boolean, file?: string }} Person
  * @typedef {object} FormContext
  * @property {import("./catalog.js").Catalog} catalog
  * @property {import("./stored.js").StoredSite | null} site `null` for a new site.
@@ -66,6 +66,8 @@ export class Draft {
   logins = [];
   /** @type {Map<string, import("./features.js").Feature>} By the name of their middleware. */
   switches = new Map();
+  /** @type {string[]} The middlewares that this save switches off, and keeps in the file. */
+  switchedOff = [];
   /** @type {ApiObject | undefined} The options of the router for the addresses of staging. */
   stagingRouter;
 

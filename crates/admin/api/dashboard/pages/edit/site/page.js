@@ -3,24 +3,30 @@
 
 import { h, put } from "../../../dom.js";
 import { failure, heading, page } from "../../../parts.js";
+import { session } from "../../../session.js";
 import { copier } from "../fields.js";
+import { readFileHashes } from "../file-hashes.js";
 import { member } from "../form.js";
 import { panel, sentence } from "../panel.js";
 import { fullName, loadCatalog } from "./catalog.js";
-import { accessGaps, checkCurrent, otherRouters } from "./conflicts.js";
+import { accessGaps, otherRouters } from "./conflicts.js";
 import { containerLabels } from "./container-labels.js";
-import { Draft, rowIds } from "./draft.js";
+import { rowIds } from "./draft.js";
 import { clearErrors, placeFindings, showError } from "./field-errors.js";
 import { ANY_HOST, InputError, parsePath, parseRule } from "./hostnames.js";
+import { LatestSite } from "./latest.js";
 import { cloneTemplate } from "./plan-clone.js";
 import { planSite } from "./plan.js";
 import { removalForm } from "./removal.js";
 import { savedView } from "./saved.js";
-import { readValues, refresh, sections } from "./sections.js";
+import { refresh, sections } from "./sections.js";
 import { stagingEndForm } from "./staging-end.js";
 import { loadSite } from "./stored.js";
 
-/** @typedef {import("./draft.js").FormContext} FormContext */
+/**
+ * @typedef {import("./draft.js").Draft} Draft
+ * @typedef {import("./draft.js").FormContext} FormContext
+ */
 
 const DEBOUNCE_MS = 200;
 
@@ -30,6 +36,7 @@ const DEBOUNCE_MS = 200;
  */
 export async function show({ main, path: [, id, action], signal, person }) {
   try {
+    const hashes = await readFileHashes(person, signal);
     const catalog = await loadCatalog(signal);
     const isClone = action === "clone";
     const loaded = id ? await loadSite(id, catalog, signal) : null;
@@ -47,7 +54,7 @@ export async function show({ main, path: [, id, action], signal, person }) {
       const form = await stagingEndForm({ catalog, site, person, signal }, action === "promote");
       return void (signal.aborted || main.append(form));
     }
-    const { node } = new SiteForm({ catalog, site, isClone, person, signal });
+    const { node } = new SiteForm({ catalog, site, isClone, person, signal }, hashes);
     main.append(node);
     if (!site || isClone) node.elements.address.focus();
   } catch (problem) {
@@ -92,16 +99,20 @@ class SiteForm {
   revision = 0;
   /** Whether a failed API call ended the planning. Save then plans again. */
   mayRetry = false;
-  /** Never aborts: a save continues after the user has left the page. */
-  planSignal = new AbortController().signal;
+  /** @type {string | null} The warning about access that the user has accepted for this input. */
+  acceptedWarning = null;
   /** @type {Set<string | undefined>} The controls that the user has changed. */
   touched = new Set();
   others = h("p", { class: "notice", hidden: true });
   confirmation = h("label", { class: "check" });
   labelProblem = h("div", { class: "outcome", role: "alert" });
+  conflicts = h("div", { class: "outcome" });
 
-  /** @param {FormContext} context */
-  constructor(context) {
+  /**
+   * @param {FormContext} context
+   * @param {import("../file-hashes.js").FileHashes} hashes
+   */
+  constructor(context, hashes) {
     const { site, isClone, person } = context;
     this.context = context;
     this.panel = panel({
@@ -110,11 +121,13 @@ class SiteForm {
       toLine: null,
       place: (remaining) =>
         this.draft ? placeFindings(this.fields, this.draft, remaining) : { remaining },
-      verify: async () => void (this.draft && (await checkCurrent(this.draft))),
+      base: (/** @type {Draft["changes"]} */ changes) => this.latest.base(changes),
+      replan: () => this.replan(),
       done: () => this.draft && this.replace(savedView(this.draft, context.signal)),
     });
     const input = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
       this.touched.add(target.name);
+      this.acceptedWarning = null;
       this.update();
     };
     this.fields = h(
@@ -125,7 +138,7 @@ class SiteForm {
     );
     const buttons = this.panel.save.parentElement;
     buttons.before(h("h2", {}, "Review and save"));
-    buttons.after(this.labelProblem, this.others);
+    buttons.after(this.labelProblem, this.conflicts, this.others);
     const review = () => this.panel.node.scrollIntoView();
     this.panel.save.after(
       h("button", { type: "button", class: "button review", click: review }, "Review"),
@@ -137,7 +150,11 @@ class SiteForm {
       this.fields,
       this.panel.node,
     );
-    this.initial = readValues(this.fields);
+    // Its signal never aborts: a save continues after the user has left the page.
+    const lasting = { ...context, signal: new AbortController().signal };
+    this.latest = new LatestSite(lasting, this.fields, hashes);
+    const resume = () => this.mayRetry && this.update();
+    session.addEventListener("resume", resume, { signal: context.signal });
     this.update();
     this.panel.update(site && !isClone ? [] : "Enter a domain name.");
   }
@@ -171,11 +188,8 @@ class SiteForm {
 
   update() {
     refresh(this.fields, this.context);
-    const draft = new Draft(
-      { ...this.context, signal: this.planSignal },
-      this.initial,
-      readValues(this.fields),
-    );
+    const draft = this.latest.newDraft();
+    put(this.conflicts);
     put(this.labelProblem);
     const revision = ++this.revision;
     this.draft = null;
@@ -184,6 +198,15 @@ class SiteForm {
     const isCurrent = () => revision === this.revision;
     const paused = new Promise((resolve) => setTimeout(resolve, DEBOUNCE_MS));
     this.planning = paused.then(() => (isCurrent() ? this.plan(draft, isCurrent) : undefined));
+  }
+
+  /** Plans the input again if a file has changed, and tells whether one has. */
+  async replan() {
+    const hasChanged = await this.latest.reload(this.draft);
+    if (hasChanged) this.update();
+    // A preview may have started another plan, and the panel must not save the outdated one.
+    for (let awaited; awaited !== this.planning; ) await (awaited = this.planning);
+    return hasChanged;
   }
 
   /**
@@ -197,6 +220,7 @@ class SiteForm {
     let field;
     let mayRetry = false;
     try {
+      if (this.latest.conflicts.length) throw new InputError("Not saved. Your input is still here.");
       await planSite(draft);
       others = await otherRouters(draft);
       const taken = others.find((one) => one.taken)?.taken;
@@ -207,6 +231,10 @@ class SiteForm {
       mayRetry = !(problem instanceof InputError);
     }
     if (!isCurrent()) return;
+    put(
+      this.conflicts,
+      this.latest.conflictNotice(() => this.update()),
+    );
     clearErrors(this.fields);
     // A field that the user has not reached yet is no error.
     const isWrong = field && (draft.values[field] || this.touched.has(field));
@@ -235,9 +263,12 @@ class SiteForm {
    * @param {string} warning
    */
   confirm(draft, warning) {
-    const change = () =>
+    const change = () => {
+      this.acceptedWarning = box.checked ? warning : null;
       this.panel.update(box.checked ? draft.changes : "Confirm the warning above to save.");
-    const box = h("input", { type: "checkbox", name: "confirm-access", change });
+    };
+    const checked = this.acceptedWarning === warning;
+    const box = h("input", { type: "checkbox", name: "confirm-access", checked, change });
     this.others.append(put(this.confirmation, box, h("b", {}, warning)));
     change();
   }

@@ -2,6 +2,7 @@
 // The destination of a redirect site, as a `redirectRegex` middleware.
 
 import { member } from "../form.js";
+import { listed } from "./catalog.js";
 import { InputError } from "./hostnames.js";
 
 const ANY_URL = "^.*";
@@ -45,17 +46,29 @@ export async function planDestination(draft) {
   if (!stored)
     return [
       await draft.create("middlewares", `${draft.name}-redirect`, {
-        redirectRegex: options(draft),
+        redirectRegex: await options(draft),
       }),
     ];
   if (draft.isChanged("address", "destination", "keep-path", "permanent"))
-    draft.assign(stored, ["redirectRegex"], options(draft));
+    draft.assign(stored, ["redirectRegex"], await options(draft));
   return [stored.name];
 }
 
+/**
+ * Adds the scheme to a destination that has none: HTTPS, unless it is a site here that lacks it.
+ * @param {string} destination
+ * @param {AbortSignal} signal
+ */
+async function withScheme(destination, signal) {
+  if (/^\w+:\/\//.test(destination)) return destination;
+  const name = URL.parse(`https://${destination}`)?.hostname.replace(/\.$/, "");
+  const [site] = name ? await listed(["sites"], { name }, signal) : [];
+  return `${site?.url?.startsWith("http:") ? "http" : "https"}://${destination}`;
+}
+
 /** @param {import("./draft.js").Draft} draft */
-function options({ address, values: { destination, permanent, "keep-path": keepsPath } }) {
-  const url = URL.parse(/^\w+:\/\//.test(destination) ? destination : `https://${destination}`);
+async function options({ address, signal, values: { destination, permanent, "keep-path": keepsPath } }) {
+  const url = URL.parse(await withScheme(destination, signal));
   const isMistyped = /^\/|\s|^https?\/\/|^(\w+:\/\/)?[^/]*\$/.test(destination);
   if (!url || !/^https?:$/.test(url.protocol) || url.username || isMistyped)
     throw new InputError(

@@ -41,9 +41,11 @@ export async function planMiddlewares(draft) {
     if (name === used) continue;
     replacements.push([used, name]);
     if (name && !known.has(name)) known.set(name, { feature });
-    if (own && own.name === used && isDisposable(feature, own, pageService))
-      draft.remove(own, pageService);
+    if (!own || own.name !== used) continue;
+    if (isDisposable(feature, own, pageService)) draft.remove(own, pageService);
+    else draft.switchedOff.push(own.name);
   }
+  planRealm(draft);
   for (const [control, value] of Object.entries(values)) {
     const name = /^middleware:(.*)/.exec(control)?.[1];
     if (name && value !== draft.initial[control])
@@ -65,6 +67,18 @@ export async function planMiddlewares(draft) {
     const hasOwn = names.some((one) => !inherited.includes(one));
     return hasOwn ? inherited.reduce(add, names) : inherited;
   };
+}
+
+/**
+ * Keeps the realm of the site's login a name of the site, unless it was chosen by hand.
+ * @param {Draft} draft
+ */
+function planRealm(draft) {
+  const { site, address, oldAddress } = draft;
+  const own = site?.features.login.own;
+  const realm = member(member(own?.value, "basicAuth"), "realm");
+  if (own && address && oldAddress?.hosts.includes(realm) && !address.hosts.includes(realm))
+    draft.set(own, ["basicAuth", "realm"], address.hosts[0]);
 }
 
 /**

@@ -1,5 +1,5 @@
 // @ts-check
-// Plans the rate limit for some paths. Two routers sit behind the site's access control: one with
+// Plans the rate limit of a site or its paths. Two routers sit behind the site's access control: one with
 // the limit, and one without. Both lead to the same children, so the limit changes no routing.
 
 import { member } from "../form.js";
@@ -73,8 +73,11 @@ function limitOptions({ "limit-average": text, "limit-period": period }) {
  */
 function limitRule(list, { address }) {
   const texts = list.split(/[\s,]+/).filter(Boolean);
-  if (!texts.length || texts.some((text) => !/^\/[^/*]/.test(text)))
-    throw new InputError("Enter each limited path like /login.");
+  const isWholeSite = (/** @type {string} */ text) =>
+    ["", address?.path].includes(text.replace(/\/?\*?$/, ""));
+  if (!texts.length || texts.some(isWholeSite)) return ANY_PATH;
+  if (texts.some((text) => !/^\/[^/*]/.test(text)))
+    throw new InputError("Enter each limited path like /login, or none for the whole site.");
   const paths = [...new Set(texts.map(parsePath))];
   if (address && paths.some((path) => !path.startsWith(`${address.path}/`)))
     throw new InputError(`The paths of this site must start with \`${address.path}/\`.`);

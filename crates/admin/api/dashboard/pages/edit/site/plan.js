@@ -63,7 +63,7 @@ export async function planSite(draft) {
   });
   /** @type {ApiObject} */
   const options = {
-    ...monitoring(draft),
+    ...description(draft),
     ...matching(draft, site?.router),
     ...entryPoints(draft),
     ...handling(site?.router),
@@ -109,15 +109,26 @@ async function planAddress(draft) {
 }
 
 /**
- * Adds or removes the mark for periodic checks, and keeps the rest of the description.
+ * Updates the marks in the router's description, and keeps the rest. One asks for periodic checks.
+ * The other names the middlewares that are kept on purpose, which are then not reported as unused.
  * @param {Draft} draft
  */
-function monitoring(draft) {
-  if (!draft.isChanged("monitor", "disabled")) return {};
-  const { monitor, disabled } = draft.values;
-  const text = (member(draft.site?.router.value, "description") ?? "").replace(MONITORING_MARK, "");
-  const mark = monitor && (disabled ? MONITORED_LATER : MONITORED);
-  return { description: [mark, text].filter(Boolean).join(": ") || undefined };
+function description(draft) {
+  const { site, original, catalog, values } = draft;
+  /** @type {string} */
+  const written = member(site?.router.value, "description") ?? "";
+  const [start, list = ""] = written.split(new RegExp(` ?\\(${catalog.marks.switchedOff}(.*)\\)$`));
+  const earlier = original ? [] : [...list.matchAll(/`(.+?)`/g)].map((match) => match[1]);
+  const kept = [...new Set([...earlier, ...draft.switchedOff])].filter(
+    (name) => !draft.switches.has(name),
+  );
+  const mark = values.monitor && (values.disabled ? MONITORED_LATER : MONITORED);
+  const text = draft.isChanged("monitor", "disabled")
+    ? [mark, start.replace(MONITORING_MARK, "")].filter(Boolean).join(": ")
+    : start;
+  const names = kept.map((name) => `\`${name}\``).join(", ");
+  const whole = [text, names && `(${catalog.marks.switchedOff} ${names})`].filter(Boolean).join(" ");
+  return whole === written ? {} : { description: whole || undefined };
 }
 
 /**

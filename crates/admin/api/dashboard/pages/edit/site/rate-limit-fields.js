@@ -1,5 +1,5 @@
 // @ts-check
-// Renders the rate limit for some paths of a site.
+// Renders the rate limit for a site, or for some of its paths.
 
 import { h } from "../../../dom.js";
 import { field, input, select } from "../fields.js";
@@ -20,14 +20,14 @@ export function rateLimitFields({ site }) {
   const average = site?.limit ? member(options, "average") : 10;
   const period = options ? (member(options, "period") ?? "1s") : "1m";
   return [
-    toggle("limit", "Rate limit for a path", "Respond with 429 above it", Boolean(site?.limit)),
+    toggle("limit", "Rate limit", "Respond with 429 above it", Boolean(site?.limit)),
     h(
       "div",
       { class: "settings", "data-if": "limit" },
       field(
         "Limited paths",
-        input("limit-paths", { value: paths.join(", "), placeholder: "/login" }),
-        "They keep the site's access control and their upstreams.",
+        input("limit-paths", { value: paths.join(", "), placeholder: "The whole site" }),
+        "Such as /login. They keep the site's access control and their upstreams.",
       ),
       h(
         "div",

@@ -32,6 +32,7 @@ export async function stagingEndForm(context, promotes) {
     label: promotes ? "Promote" : "Go back",
     more: h("a", { class: "button", href }, "Cancel"),
     toLine: null,
+    gatesOnHealthChecks: promotes,
     verify: () => checkCurrent(draft),
     done: () => (location.hash = href),
   });
