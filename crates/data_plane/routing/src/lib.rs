@@ -79,5 +79,5 @@ pub use self::service::{
 pub use self::shared_counts::{ReplicatedStateHandle, ReplicatedStickTable};
 pub use self::snapshot::{EntryPointRoutes, RoutingSnapshot};
 pub use self::timeouts::{AttemptTimeouts, RouterTimeouts, TimeoutOverride};
-pub use self::wait_list::{Ticket, WaitList, Waiter};
+pub use self::wait_list::{ServingOrder, Ticket, WaitList, Waiter};
 pub use config::qualified_names::{provider_of, qualify, split_name};

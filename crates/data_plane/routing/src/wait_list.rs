@@ -34,7 +34,7 @@ pub struct Ticket(u64);
 
 /// Which request gets the next turn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ServingOrder {
+pub enum ServingOrder {
     #[default]
     OldestFirst,
     NewestFirst,
@@ -85,6 +85,12 @@ impl WaitList {
         self.change(|line| line.turn_count = count);
     }
 
+    pub fn set_order(&self, order: ServingOrder) {
+        if self.lock().order != order {
+            self.change(|line| line.order = order);
+        }
+    }
+
     /// Offers one more turn, unless every waiting request has one.
     pub(crate) fn offer_turn(&self) {
         if !self.is_empty() {
@@ -128,13 +134,6 @@ impl Waiter<'_> {
             Poll::Pending
         })
         .await;
-    }
-
-    /// Sets the order of the whole list.
-    pub(crate) fn set_order(&self, order: ServingOrder) {
-        if self.list.lock().order != order {
-            self.list.change(|line| line.order = order);
-        }
     }
 
     pub(crate) fn is_next(&self) -> bool {

@@ -8,6 +8,8 @@
 
 use std::time::Duration;
 
+use foldhash::HashSet;
+
 use crate::CoarseInstant;
 
 /// What a request has seen of its server.
@@ -55,7 +57,7 @@ pub enum EpisodeNotice {
 }
 
 /// A hash of a client's address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ClientId(pub(super) u64);
 
 /// What is known about one server.
@@ -110,11 +112,11 @@ struct RequestRun {
 }
 
 /// Requests that the server has dropped in a row.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct DropRun {
     count: u32,
-    /// `None` if they came from several clients.
-    only_client: Option<ClientId>,
+    /// The first [`DROPPED_CLIENTS_MAX`] clients that sent them.
+    clients: HashSet<ClientId>,
     last_at: CoarseInstant,
 }
 
@@ -345,13 +347,15 @@ impl Evidence {
 
     /// Returns until when [`Self::drops_requests_of`] can hold for any client.
     pub(super) fn drops_until(&self) -> CoarseInstant {
-        let run = self.drops.filter(|run| run.count >= STICKY_DROPS_MAX);
+        let run = self.drops.as_ref().filter(|run| run.count >= STICKY_DROPS_MAX);
         run.map_or(CoarseInstant::MIN, |run| run.last_at.saturating_add(EVIDENCE_LIFETIME))
     }
 
-    /// One client's requests may crash any server, so they cost no other client its session.
+    /// A worker's crash drops several requests too. So the other clients keep their sessions, and
+    /// their next request shows whether the server works.
     pub(super) fn drops_requests_of(&self, client: ClientId) -> bool {
-        self.drops.is_some_and(|run| run.only_client.is_none_or(|only| only == client))
+        let clients = self.drops.as_ref().map(|run| &run.clients);
+        clients.is_some_and(|it| it.contains(&client) || it.len() == DROPPED_CLIENTS_MAX)
     }
 
     fn cause(&self) -> AvoidanceCause {
@@ -429,15 +433,14 @@ impl Evidence {
     }
 
     fn record_drop(&mut self, client: ClientId, now: CoarseInstant) {
-        let earlier = self.drops.filter(|run| now.duration_since(run.last_at) < EVIDENCE_LIFETIME);
-        self.drops = Some(match earlier {
-            Some(run) => DropRun {
-                count: run.count.saturating_add(1),
-                only_client: run.only_client.filter(|only| *only == client),
-                last_at: now,
-            },
-            None => DropRun { count: 1, only_client: Some(client), last_at: now },
-        });
+        self.drops.take_if(|run| now.duration_since(run.last_at) >= EVIDENCE_LIFETIME);
+        let new_run = || DropRun { count: 0, clients: HashSet::default(), last_at: now };
+        let run = self.drops.get_or_insert_with(new_run);
+        run.count = run.count.saturating_add(1);
+        run.last_at = now;
+        if run.clients.len() < DROPPED_CLIENTS_MAX {
+            run.clients.insert(client);
+        }
     }
 
     /// Returns `false` for a client that misses again and again while others are served in time.
@@ -475,6 +478,8 @@ const TRIAL_INTERVAL: Duration = Duration::from_secs(1);
 const TRIAL_INTERVAL_MAX: Duration = Duration::from_secs(4);
 const UNANSWERED_COUNT_MIN: u32 = 5;
 const STICKY_DROPS_MAX: u32 = 2;
+/// After dropping the requests of this many clients in a row, a server loses all sticky clients.
+const DROPPED_CLIENTS_MAX: usize = 1000;
 /// How long a timely response to one client excuses another's misses.
 const OTHER_CLIENT_WINDOW: Duration = Duration::from_secs(2);
 const EVIDENCE_LIFETIME: Duration = Duration::from_secs(30);

@@ -130,7 +130,7 @@ fn only_an_episode_of_ten_seconds_is_reported_and_one_without_requests_lapses() 
 }
 
 #[test]
-fn two_drops_move_their_own_client_and_drops_of_two_clients_move_all() {
+fn two_drops_in_a_row_move_only_the_clients_that_have_had_one() {
     let moved =
         |pair: &Pair| ["a", "c"].map(|it| pair.server.drops_requests_of(it.as_bytes(), at(0)));
     let pair = Pair::default();
@@ -139,6 +139,8 @@ fn two_drops_move_their_own_client_and_drops_of_two_clients_move_all() {
     pair.record(DROP, "a", 0);
     assert_eq!(moved(&pair), [true, false]);
     pair.record(DROP, "b", 0);
+    assert_eq!(moved(&pair), [true, false]);
+    pair.record(DROP, "c", 0);
     assert_eq!(moved(&pair), [true, true]);
     pair.record(ERROR, "b", 0);
     assert_eq!(moved(&pair), [false, false], "the server responds again");

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use routing::{Ticket, WaitList, Waiter};
+use routing::{ServingOrder, Ticket, WaitList, Waiter};
 
 /// The requests that one service may hold. Further ones get their error at once.
 const HELD_MAX: usize = 1000;
@@ -42,6 +42,8 @@ struct Gate {
     is_confirmed: bool,
     drops_connections: bool,
     released_count: usize,
+    /// The requests that may be released beyond [`RELEASED_MAX`].
+    extra_count: usize,
     /// Whether it has held a request since it was confirmed.
     has_held: bool,
 }
@@ -87,6 +89,7 @@ impl Outage {
         self.change(|gate| {
             if gate.phase != Phase::Over {
                 gate.phase = Phase::Closed;
+                gate.extra_count = 0;
                 gate.is_confirmed |= sign != OutageSign::DroppedRequest;
                 gate.drops_connections |= sign == OutageSign::DroppedProbe;
             }
@@ -102,6 +105,11 @@ impl Outage {
         });
     }
 
+    /// Releases the newest request too. The oldest may all be long polls, which prove nothing.
+    pub(super) fn release_extra(&self) {
+        self.change(|gate| gate.extra_count += 1);
+    }
+
     /// Releases all requests.
     pub(super) fn end(&self) {
         self.change(|gate| gate.phase = Phase::Over);
@@ -112,7 +120,7 @@ impl Outage {
     }
 
     /// Returns `true` if a released write could be lost, because connections are accepted in vain.
-    pub(super) fn drops_connections(&self) -> bool {
+    pub(crate) fn drops_connections(&self) -> bool {
         self.lock().drops_connections
     }
 
@@ -136,9 +144,13 @@ impl Outage {
     fn change(&self, change: impl FnOnce(&mut Gate)) {
         let mut gate = self.lock();
         change(&mut gate);
+        self.line.set_order(match gate.phase == Phase::Open && gate.extra_count > 0 {
+            true => ServingOrder::NewestFirst,
+            false => ServingOrder::OldestFirst,
+        });
         self.line.set_turn_count(match gate.phase {
             Phase::Closed => 0,
-            Phase::Open => RELEASED_MAX.saturating_sub(gate.released_count),
+            Phase::Open => (RELEASED_MAX + gate.extra_count).saturating_sub(gate.released_count),
             Phase::Over => usize::MAX,
         });
     }

@@ -1,19 +1,20 @@
 //! Finds out when a service in an outage has a server again, so that no request has to.
 //!
-//! A probe connects to one of the service's current servers, and sends nothing. Docker's published
-//! port accepts connections before the application listens, and then closes them. So a probe passes
-//! only if its connection stays open for a moment.
+//! A probe connects to one of the service's current servers, and sends nothing. A handshake proves
+//! little: Docker's published port accepts connections before the application listens, and then
+//! closes them, or hangs while the container has no network. An application keeps a new connection
+//! open, and closes it once the probe has closed its side.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
 use routing::{Endpoint, ServerPool};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use super::{Outage, OutageSign};
-use crate::net::{ConnectMode, first_completed};
+use crate::net::{ConnectMode, DialedStream, first_completed};
 use crate::upstream::connect::connect_with_timeout;
 use crate::worker::Worker;
 use crate::worker_pool::WorkerPool;
@@ -23,6 +24,11 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a probe's connection must stay open, beyond two round trips.
 const OPEN_TIME_MIN: Duration = Duration::from_millis(100);
+const PROMPT_CLOSE_MAX: Duration = Duration::from_millis(300);
+/// A little more than the 3 s after which Linux gives up on an absent neighbor.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(3500);
+/// If no released request has got a response after this, each round releases one more.
+const FIRST_RESPONSE_TIME: Duration = Duration::from_secs(1);
 /// The servers that one round probes.
 const PROBED_MAX: usize = 16;
 
@@ -50,16 +56,20 @@ pub(crate) fn start(worker: &Worker, outage: &Arc<Outage>) {
 }
 
 async fn probe_until_over(workers: &WorkerPool, outage: &Outage) {
+    let mut probed_at = Instant::now();
     while !outage.is_over() {
-        if outage.is_closed()
-            && let Some(pool) = current_pool(workers, outage)
-        {
+        if !outage.is_closed() {
+            if probed_at.elapsed() >= FIRST_RESPONSE_TIME {
+                outage.release_extra();
+            }
+        } else if let Some(pool) = current_pool(workers, outage) {
             match probe_servers(&pool).await {
                 Ok(()) if outage.is_confirmed() => outage.open(),
                 // The dropped request was to blame.
                 Ok(()) => return workers.outages.record_answer(&outage.service, &pool, false),
                 Err(sign) => outage.record(sign),
             }
+            probed_at = Instant::now();
         }
         sleep(PROBE_INTERVAL).await;
     }
@@ -105,6 +115,25 @@ async fn probe_servers(pool: &ServerPool) -> Result<(), OutageSign> {
 }
 
 async fn probe(endpoint: &Endpoint) -> Result<(), OutageSign> {
+    // A port that hangs closes the connection too, when it gives up. So only a prompt close counts,
+    // and a late one is checked with another connection.
+    loop {
+        let mut stream = open_connection(endpoint).await?;
+        let (_, half_closed_at) = (stream.shutdown().await, Instant::now());
+        let is_ignored = timeout(CLOSE_TIMEOUT, stream.read(&mut [0])).await.is_err();
+        // The few servers that ignore a half-close pass after the timeout.
+        if is_ignored || half_closed_at.elapsed() <= PROMPT_CLOSE_MAX {
+            break;
+        }
+    }
+    // The port may have given up at that very moment.
+    open_connection(endpoint).await?;
+    endpoint.health.reachability.reset();
+    Ok(())
+}
+
+/// Returns a connection that has stayed open for a moment.
+async fn open_connection(endpoint: &Endpoint) -> Result<DialedStream, OutageSign> {
     let started_at = Instant::now();
     let mode = ConnectMode::EitherSendsFirst;
     let connected = connect_with_timeout(endpoint, None, mode, Some(CONNECT_TIMEOUT)).await;
@@ -112,10 +141,7 @@ async fn probe(endpoint: &Endpoint) -> Result<(), OutageSign> {
     // An HTTP/2 server sends its settings first.
     match timeout(OPEN_TIME_MIN + 2 * started_at.elapsed(), stream.read(&mut [0])).await {
         Ok(Ok(0) | Err(_)) => Err(OutageSign::DroppedProbe),
-        Ok(Ok(1..)) | Err(_) => {
-            endpoint.health.reachability.reset();
-            Ok(())
-        }
+        Ok(Ok(1..)) | Err(_) => Ok(stream),
     }
 }
 

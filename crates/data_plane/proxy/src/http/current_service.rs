@@ -44,6 +44,8 @@ impl ExchangeDriver<'_> {
         // Passing a middleware twice would count twice against a rate limit, and needs the body.
         let keeps_its_stages = || {
             !self.original.is_unedited()
+                // They would send the request to the old mirrors or fallback.
+                && self.chain.interceptors.is_empty()
                 && self.successor(service, request).is_some_and(|it| it.load_balancer().is_some())
         };
         match is_same_route || keeps_its_stages() {
@@ -67,19 +69,33 @@ impl ExchangeDriver<'_> {
         })
     }
 
-    /// Returns `true` if the request is being retried, and a reload has removed this server.
+    /// Returns `true` if a reload has removed this server, and the request must not go there.
+    ///
+    /// A first attempt may still go to a server that finishes its work, unless another site now has
+    /// that address.
     #[inline(never)]
-    pub(super) fn retries_removed_server(
+    pub(super) fn must_skip_server(
         &self,
-        service: &str,
-        url: &str,
+        (service, url): (&str, &str),
+        request: RequestOnConnection<'_>,
         record: &AccessRecord,
     ) -> bool {
+        let Some(origin) = &self.origin else { return false };
+        let Some(snapshot) = self.worker.snapshot_after(origin.snapshot) else { return false };
+        if !origin.snapshot.has_http_server(service, url) || snapshot.has_http_server(service, url)
+        {
+            return false;
+        }
         let is_retry =
             self.connect_retry_count > 0 || record.retry_count > 0 || self.hold.is_some();
-        let Some(origin) = self.origin.as_ref().filter(|_| is_retry) else { return false };
-        let Some(snapshot) = self.worker.snapshot_after(origin.snapshot) else { return false };
-        origin.snapshot.has_http_server(service, url) && !snapshot.has_http_server(service, url)
+        let has_heir = || snapshot.services.keys().any(|name| snapshot.has_http_server(name, url));
+        let is_still_its_server = || match self.route_in(&snapshot, request).map(|it| &it.target) {
+            Some(RouteTarget::Service(root)) => root.load_balancers().iter().any(|(other, _)| {
+                snapshot.has_http_server(&other.name, url) && !self.has_missed_guard(other, request)
+            }),
+            _ => false,
+        };
+        is_retry || has_heir() && !is_still_its_server()
     }
 
     /// Returns the current version of a load balancer, if a reload has replaced it.

@@ -131,7 +131,8 @@ impl ExchangeDriver<'_> {
         if !outages.is_active(now) || is_released || pool.has_draining_server(now) {
             return None;
         }
-        outages.find(&service.name)
+        // One dropped request delays no other. If the port drops all, a probe shows that at once.
+        outages.find(&service.name).filter(|outage| outage.is_confirmed())
     }
 
     /// Holds a request whose load balancer has failed it, if that has no working server left.
@@ -151,19 +152,18 @@ impl ExchangeDriver<'_> {
         let Some(outage) = self.record_outage_sign(service, &balancer.pool, sign, seen_at) else {
             return AfterHold::NotHeld;
         };
-        if sign == OutageSign::DroppedRequest {
+        let is_dropped = sign == OutageSign::DroppedRequest;
+        if is_dropped {
             // The probe spares the next write, even if this request cannot wait.
             probes::start(self.worker, &outage);
-            if !self.attempts.may_duplicate() {
-                return AfterHold::NotHeld;
+        }
+        match self.hold(&outage, service, exchange).await {
+            // A request that has crashed its server must not do so again.
+            AfterHold::TryServers if is_dropped && !outage.drops_connections() => {
+                AfterHold::NotHeld
             }
+            after => after,
         }
-        let after = self.hold(&outage, service, exchange).await;
-        // A request that has crashed its handler must not do so again.
-        if after == AfterHold::TryServers && !outage.is_confirmed() {
-            return AfterHold::NotHeld;
-        }
-        after
     }
 
     /// Holds a request for which a service has found all its children down.
@@ -275,8 +275,7 @@ impl ExchangeDriver<'_> {
         let now = self.worker.clock.coarse_now();
         // An `nginx` block has its own fallbacks, and Ferrovia's own requests have no client.
         let is_routed_by_client = self.origin.is_some() && self.downstream.settings.is_some();
-        let may_send = !exchange.request.body.is_spent()
-            && (!exchange.delivery.may_be_processed() || exchange.request.method.is_safe());
+        let may_send = !exchange.request.body.is_spent() && self.is_unreceived(outage, exchange);
         let has_fallback = exchange.cache_notes.has_stale_fallback()
             || self.chain.interceptors.iter().any(|it| it.covers_outage(now))
             || self.attempts.parent.is_some_and(|it| has_other_responder(it.service, service, now));
@@ -285,6 +284,20 @@ impl ExchangeDriver<'_> {
             !current.pool.hold_timeout().is_zero() && current.pool.expects_server(now)
         });
         is_routed_by_client && may_send && !has_fallback && is_wanted && !may_be_short(self.worker)
+    }
+
+    /// Returns `true` if no server has received the request. A read that was dropped counts, unless
+    /// a probe shows that the port does not drop every connection.
+    fn is_unreceived(&self, outage: &Outage, exchange: &Exchange) -> bool {
+        if self.attempts.was_replayed.get() {
+            return false;
+        }
+        if exchange.failure.as_ref().is_some_and(ProxyError::is_dropped) {
+            let may_blame_port = outage.drops_connections() || !outage.is_confirmed();
+            return self.attempts.may_duplicate() && may_blame_port;
+        }
+        let is_held_read = self.hold.is_some() && exchange.request.method.is_safe();
+        !exchange.delivery.may_be_processed() || is_held_read
     }
 }
 

@@ -70,6 +70,7 @@ pub(crate) trait Responder {
 /// The exchange is not moved and rare paths are boxed, because the future's size includes every
 /// value and future that it holds.
 #[expect(clippy::manual_async_fn, reason = "an async fn would store its arguments twice")]
+#[expect(clippy::too_many_lines, reason = "a nested future would cost every request")]
 pub(crate) fn serve<R: Responder>(
     client: &ClientContext<'_>,
     responder: &R,

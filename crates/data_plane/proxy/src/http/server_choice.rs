@@ -7,7 +7,9 @@ use std::time::Instant;
 
 use ::exchange::{ClientConnectionInfo, ProxyError, Request, Response, RetryLimit};
 use balance::CoarseInstant;
-use routing::{InFlightGuard, LoadBalancer, Pick, PickContext, Service, SessionRole, TrialRequest};
+use routing::{
+    Endpoint, InFlightGuard, LoadBalancer, Pick, PickContext, Service, SessionRole, TrialRequest,
+};
 use telemetry::AccessRecord;
 
 use crate::http::exchange_loop::ExchangeDriver;
@@ -135,12 +137,18 @@ impl<'s> ExchangeDriver<'s> {
             {
                 self.bind_client(balancer, index, request);
             }
-            // A URL that fails everywhere moves no client.
-            (SessionRole::Substitute, Err(failure)) if failure.is_dropped() => {
-                let both = holder.into_iter().chain([balancer.pool.endpoint(index)]);
-                both.for_each(|endpoint| endpoint.responses.excuse_drops());
-            }
             _ => {}
+        }
+    }
+
+    /// Excuses the servers that have dropped one request, if there are several. A URL that fails
+    /// everywhere must move no client.
+    #[cold]
+    pub(super) fn excuse_shared_drop(&self, balancer: &LoadBalancer, last: &Endpoint) {
+        let earlier = balancer.servers.iter().map(|server| &*server.endpoint);
+        for endpoint in earlier.filter(|it| self.attempts.failed.contains(&it.id)) {
+            endpoint.responses.excuse_drops();
+            last.responses.excuse_drops();
         }
     }
 

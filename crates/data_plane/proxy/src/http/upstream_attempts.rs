@@ -243,11 +243,8 @@ impl<'s> ExchangeDriver<'s> {
         }
         let propagated = spans::start_upstream_span(record, service, server, request);
         let mut result = if self.has_waited
-            && self.retries_removed_server(
-                &service.name,
-                balancer.pool.server_name(pick.index),
-                record,
-            ) {
+            && self.must_skip_server((&service.name, &server.url), (request, connection), record)
+        {
             Err(removed_server_failure())
         } else if server.endpoint.needs_watch() {
             Box::pin(forward_watched(&attempt, request)).await
@@ -265,6 +262,9 @@ impl<'s> ExchangeDriver<'s> {
         }
         if let Err(failure) = &result {
             attempt.plan_retry(failure, &request.method);
+            if failure.is_dropped() {
+                self.excuse_shared_drop(balancer, &server.endpoint);
+            }
             self.session_server_id
                 .take_if(|id| *id == server.endpoint.id && failure.moves_sticky_client());
         }

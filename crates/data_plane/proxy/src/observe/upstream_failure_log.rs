@@ -190,7 +190,7 @@ impl FailureDetails {
             {
                 "server did not answer in time; retrying its requests on other servers"
             }
-            Outcome::Others => "server is unreachable; retrying its requests on other servers",
+            Outcome::Others => "server is unreachable; retrying its requests",
             Outcome::Connection => "upstream connections failed",
         };
         tracing::warn!(

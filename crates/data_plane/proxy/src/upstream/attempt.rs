@@ -67,6 +67,8 @@ pub(crate) struct AttemptHistory<'s> {
     pub(crate) has_second_copy: Cell<bool>,
     /// Set if the last attempt has given up, because another server has responded to a second copy.
     pub(crate) second_response: Cell<Option<Box<SecondResponse>>>,
+    /// Whether a server has closed a reused connection, perhaps after it received the request.
+    pub(crate) was_replayed: Cell<bool>,
     /// Whether the last attempt has opened its connection.
     pub(crate) has_new_connection: Cell<bool>,
     /// When the last attempt began to wait for a slot, if it had to.

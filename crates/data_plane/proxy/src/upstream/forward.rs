@@ -51,6 +51,7 @@ pub(crate) async fn forward(
             // The server closed the idle connection while the request was in flight.
             Err(failure) if failure.allows_resend(&request.method) && replay_body.is_some() => {
                 request.body = replay_body.unwrap_or_default();
+                attempt.history.was_replayed.set(true);
             }
             result => return result,
         }

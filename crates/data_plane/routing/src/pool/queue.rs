@@ -107,7 +107,7 @@ impl ServerPool {
                     if abandonment.is_hopeless(queued_at.elapsed(), now) && !waiter.is_oldest() {
                         return Err(QueueError::Overtaken);
                     }
-                    waiter.set_order(match abandonment.serves_newest_first(now) {
+                    list.set_order(match abandonment.serves_newest_first(now) {
                         true => ServingOrder::NewestFirst,
                         false => ServingOrder::OldestFirst,
                     });

@@ -171,3 +171,22 @@ fn buffered_upload_keeps_its_server_if_another_router_has_taken_its_path() {
     client.send(b"x");
     assert_eq!(answer(client), "a");
 }
+
+#[test]
+fn buffered_upload_does_not_reach_a_site_that_has_inherited_its_address() {
+    let a = Host::start("a");
+    let mut shop = routes("http", json!({}), &[(&a, json!({}))]);
+    shop["http"]["middlewares"] = json!({"m": {"buffering": {"maxRequestBodyBytes": 1000}}});
+    shop["http"]["routers"]["r"]["middlewares"] = json!(["m"]);
+    let proxy = start(&shop);
+    let mut upload = proxy.connect();
+    upload.send(b"POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n");
+    upload.wait_for_response().expect("100 Continue");
+    let wiki = json!({"http": {
+        "routers": {"r": {"rule": "Host(`wiki`)", "service": "wiki"}},
+        "services": {"wiki": service("http", json!({}), &[(&a, json!({}))])},
+    }});
+    proxy.apply_file("r.yml", &wiki.to_string());
+    upload.send(b"x");
+    assert_eq!((&*answer(upload), a.count("POST")), ("502", 0));
+}

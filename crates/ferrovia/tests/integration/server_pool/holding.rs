@@ -225,3 +225,26 @@ fn request_waits_for_a_replaced_container_and_meets_its_guard() {
     assert_eq!(waiting.map(answer), ["b", "403"]);
     assert_eq!(old.count("POST"), 0);
 }
+
+#[test]
+fn request_that_a_dying_server_has_received_is_not_held() {
+    for request in ["DELETE /hold-a", "GET /hold-a"] {
+        let a = Host::start("a");
+        let proxy = start(&routes("http", json!({"holdTimeout": "10m"}), &[(&a, json!({}))]));
+        assert_eq!(answer(send(&proxy, "GET /", "")), "a");
+        let in_flight = send(&proxy, request, "");
+        a.await_request("/hold-a");
+        a.stop();
+        assert_eq!(answer(in_flight), "502", "{request}");
+    }
+}
+
+#[test]
+fn page_is_released_although_older_long_polls_fill_the_first_batch() {
+    let site = StoppedSite::new(json!({}), |_| {});
+    let _polls = Vec::from_iter((0..40).map(|_| send(&site.proxy, "GET /hold-b", "")));
+    await_hold(&site.proxy);
+    let page = send(&site.proxy, "GET /", "");
+    let _new = Host::start_at("b", site.port.address());
+    assert_eq!(answer(page), "b");
+}

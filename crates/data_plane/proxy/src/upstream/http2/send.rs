@@ -103,6 +103,7 @@ pub(crate) async fn forward(
         {
             return Err(failure);
         }
+        attempt.history.was_replayed.update(|earlier| earlier || failure.request_was_sent);
         attempts += 1;
     }
 }
