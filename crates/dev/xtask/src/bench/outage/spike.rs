@@ -65,7 +65,7 @@ pub(super) fn run(proxy: SocketAddr) -> Counts {
     let served_at = clients::send_on_schedule(count, interval, || {
         clients::time_request(proxy, Method::Get, CLIENT_TIMEOUT).map(|_| start.elapsed())
     });
-    let served = served_at.iter().flatten().filter(|time| measured.contains(time)).count();
+    let served = served_at.iter().flatten().filter(|time| measured.contains(*time)).count();
     let capacity = WORKERS * MEASURED_TIME.div_duration_f64(PAGE_TIME) as usize;
     Counts { served_percent: 100 * served / capacity, ..Counts::default() }
 }
