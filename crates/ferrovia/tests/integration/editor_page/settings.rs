@@ -43,7 +43,7 @@ fn dns_provider_added_in_settings_yields_a_wildcard_cert_that_backup_restores() 
     desk.open("settings/backup");
     let downloads = json!({"behavior": "allow", "downloadPath": restored.path()});
     desk.browser.call("Page.setDownloadBehavior", downloads);
-    for (password, result) in [("wrong", "Invalid"), ("correct horse", "Downloaded")] {
+    for (password, result) in [("wrong", "password is wrong"), ("correct horse", "Downloaded")] {
         desk.fill("Your password", password);
         desk.press("Download backup");
         desk.browser.wait_for_text(result);
