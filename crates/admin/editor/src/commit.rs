@@ -15,9 +15,10 @@ use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};
 
 use crate::config_dir::{FileReplacement, not_read_error, sha256_hex};
-use crate::drafts::{IfMatchHashes, decode_content, precondition_error, redact_content};
+use crate::drafts::{IfMatchHashes, decode_content, precondition_error};
 use crate::edit_response::{build_response, findings_to_json};
 use crate::error::{Durability, EditorError};
+use crate::file_content::redact_content;
 use crate::history::HistoryEntry;
 use crate::host_scope::{ChangeOrigin, HostScope};
 use crate::object_graph::ObjectGraph;

@@ -16,6 +16,7 @@ use crate::config_dir::{ConfigDir, EditableFile, FileReplacement, sha256_hex};
 use crate::edit_base::{EditBases, OutdatedBase};
 use crate::edit_request::RequestedChange;
 use crate::error::EditorError;
+use crate::file_content::{redact_content, try_content_to_json};
 
 /// A file with uncommitted changes.
 struct Draft {
@@ -355,59 +356,6 @@ pub(crate) fn changed_paths(file: &str, old: &str, new: &str) -> BTreeSet<String
         &mut found,
     );
     found
-}
-
-/// Returns file contents with secrets redacted.
-pub(crate) fn redact_content(file: &str, text: &str) -> String {
-    config_edit::redact_text(
-        text,
-        FileFormat::from_file_name(file).unwrap_or(FileFormat::Yaml),
-        &DYNAMIC_SCHEMA,
-    )
-}
-
-/// As [`redact_content`], but a text that does not parse stays readable. Only for users who may
-/// change every file.
-pub(crate) fn redact_for_repair(file: &str, text: &str) -> String {
-    config_edit::redact_for_repair(
-        text,
-        FileFormat::from_file_name(file).unwrap_or(FileFormat::Yaml),
-        &DYNAMIC_SCHEMA,
-    )
-}
-
-/// The lines of a text, redacted for a diff.
-pub(crate) fn redact_lines(file: &str, text: &str) -> Vec<String> {
-    config_edit::redact_to_lines(
-        text,
-        FileFormat::from_file_name(file).unwrap_or(FileFormat::Yaml),
-        &DYNAMIC_SCHEMA,
-    )
-}
-
-/// Converts file contents to JSON for forms. Numbers and booleans are strings. Returns `null` if
-/// the file does not parse.
-pub(crate) fn content_to_json(file: &str, text: &str) -> Value {
-    try_content_to_json(file, text).unwrap_or_default()
-}
-
-/// As [`content_to_json`]; `None` if the text does not parse.
-pub(crate) fn try_content_to_json(file: &str, text: &str) -> Option<Value> {
-    fn node_to_json(node: &ConfigTreeNode) -> Value {
-        match &node.value {
-            config::located_tree::ConfigTreeValue::Null => Value::Null,
-            config::located_tree::ConfigTreeValue::Scalar(scalar) => scalar.text.as_str().into(),
-            config::located_tree::ConfigTreeValue::Sequence(items) => {
-                items.iter().map(node_to_json).collect()
-            }
-            config::located_tree::ConfigTreeValue::Mapping(entries) => {
-                entries.iter().map(|(key, node)| (key.text.clone(), node_to_json(node))).collect()
-            }
-        }
-    }
-    parse(text, file, FileFormat::from_file_name(file).unwrap_or(FileFormat::Yaml))
-        .ok()
-        .map(|root| node_to_json(&root))
 }
 
 /// Decodes a file, and reuses what is unchanged since `previous`. `None` if it does not parse.

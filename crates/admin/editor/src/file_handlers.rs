@@ -10,10 +10,13 @@ use serde_json::{Value, json};
 use crate::api_request::EditorRequest;
 use crate::authorization::{Principal, Role};
 use crate::config_dir::{ConfigDir, sha256_hex};
-use crate::drafts::{FileDrafts, Folder, IfMatchHashes, redact_content, redact_for_repair};
+use crate::drafts::{FileDrafts, Folder, IfMatchHashes};
 use crate::edit_base::EditBases;
 use crate::edit_request::EditRequest;
 use crate::error::EditorError;
+use crate::file_content::{
+    content_to_json, redact_content, redact_for_repair, try_content_to_json,
+};
 use crate::object_graph::ObjectGraph;
 use crate::{Author, Editor, active_files, drafts, site_form};
 
@@ -35,8 +38,7 @@ impl Editor {
             let bytes = place.read()?;
             let text = String::from_utf8_lossy(&bytes);
             let reason = place.check_editable(&text).err().map(|rejection| rejection.reason);
-            let is_broken =
-                || failed.contains(name) && drafts::try_content_to_json(name, &text).is_none();
+            let is_broken = || failed.contains(name) && try_content_to_json(name, &text).is_none();
             let reason = reason.or_else(|| is_broken().then_some("syntax"));
             // With the redacted text, a hash lets its reader test guesses of a secret.
             let hash = (principal.role > Role::Viewer).then(|| sha256_hex(&bytes));
@@ -52,7 +54,7 @@ impl Editor {
                     true => self.redactions.redact(name, &text, redact_for_repair),
                     false => self.redactions.redact(name, &text, redact_content),
                 };
-                view["value"] = drafts::content_to_json(name, &text);
+                view["value"] = content_to_json(name, &text);
                 view["text"] = text.into();
             }
             Ok::<_, EditorError>(view)

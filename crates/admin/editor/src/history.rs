@@ -25,8 +25,9 @@ use self::migrations::RebuiltDiffs;
 use self::shared::{Detail, SharedHistory};
 pub(crate) use self::snapshots::is_storable;
 use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
-use crate::drafts::{changed_paths, redact_lines};
+use crate::drafts::changed_paths;
 use crate::error::EditorError;
+use crate::file_content::redact_lines;
 use crate::records::await_writes;
 use crate::{format_rfc3339, unix_now};
 

@@ -34,6 +34,7 @@ mod edit_response;
 mod error;
 mod explain_token;
 mod external_changes;
+mod file_content;
 mod file_handlers;
 mod file_versions;
 mod first_run;

@@ -10,7 +10,7 @@ use provider_api::MergedProviderConfig;
 use routing::qualify;
 use serde_json::Value;
 
-use crate::drafts::content_to_json;
+use crate::file_content::content_to_json;
 use crate::validate::ConfigValidator;
 
 /// The kind and the qualified name of an object.

@@ -13,10 +13,11 @@ use crate::api_request::EditorRequest;
 use crate::authorization::Principal;
 use crate::commit::ValidationExtent;
 use crate::config_dir::{FileReplacement, sha256_hex};
-use crate::drafts::{DraftedFile, redact_content, redact_lines};
+use crate::drafts::DraftedFile;
 use crate::edit_request::{EditRequest, RequestedChange};
 use crate::edit_response::build_response;
 use crate::error::EditorError;
+use crate::file_content::{redact_content, redact_lines};
 use crate::history::Description;
 use crate::{Author, Editor, active_files, history, new_upstreams};
 

@@ -79,8 +79,8 @@ fn concerns_redirect(
     let used = graph.reachable_from(affected.iter().copied().cloned());
     graph.0.iter().any(|(id, object)| {
         let HttpObject::Middleware(middleware) = object else { return false };
-        middleware.redirect_regex.as_ref().is_some_and(|redirect| {
-            let destination = redirect.replacement.to_ascii_lowercase();
+        middleware.redirect_target().is_some_and(|target| {
+            let destination = target.to_ascii_lowercase();
             used.contains(id)
                 || hosts.iter().any(|it| destination.contains(it.trim_start_matches('*')))
         })

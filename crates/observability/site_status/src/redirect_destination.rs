@@ -74,7 +74,7 @@ fn winners<'a>(
 
 fn redirects(state: &ControlPlaneState, route: &Route) -> bool {
     let mut settings = route.stages.iter().filter_map(|it| state.active_middleware(it.name()));
-    settings.any(|it| it.redirect_regex.is_some() || it.redirect_scheme.is_some())
+    settings.any(|it| it.redirect_target().is_some() || it.redirects_to_https())
 }
 
 fn missing_verdict(state: &ControlPlaneState, from: &CheckTarget, next: &CheckTarget) -> Verdict {

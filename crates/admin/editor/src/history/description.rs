@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::{ChangedFile, site_edits};
 use crate::config_dir::FileReplacement;
-use crate::drafts::{object_kind, try_content_to_json};
+use crate::drafts::object_kind;
+use crate::file_content::try_content_to_json;
 
 /// Two accounts of one change.
 pub(crate) struct Description {

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::{HTTP_ONLY_MESSAGE, describe_object, scope_error};
 use crate::config_dir::FileReplacement;
-use crate::drafts::try_content_to_json;
 use crate::error::EditorError;
+use crate::file_content::try_content_to_json;
 use crate::object_graph::{ObjectId, http_kind};
 
 /// Checks that the files differ only in HTTP objects, and only in their allowlisted keys. Returns

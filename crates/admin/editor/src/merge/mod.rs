@@ -23,7 +23,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::shared_redirects::restore_shared_redirects;
-use crate::drafts::{content_to_json, redact_content};
+use crate::file_content::{content_to_json, redact_content};
 
 /// Three versions of a file, or of a part of it.
 #[derive(Clone, Copy)]
