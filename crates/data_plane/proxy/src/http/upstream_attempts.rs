@@ -21,6 +21,7 @@ use crate::upstream::balancer_feedback::{self, RequestTracker};
 use crate::upstream::concurrency_queue::{queue_failure, record_queue_outcome};
 use crate::upstream::connect::removed_server_failure;
 use crate::upstream::forward::forward;
+use crate::upstream::second_copy;
 use crate::upstream::watched_forward::forward_watched;
 
 impl<'s> ExchangeDriver<'s> {
@@ -231,7 +232,7 @@ impl<'s> ExchangeDriver<'s> {
             is_pinned: pick.is_pinned,
             connections: client_pool.as_ref().unwrap_or(&worker.connection_pool),
             history: &self.attempts,
-            progress: AttemptProgress::new(&balancer.pool),
+            progress: AttemptProgress::new(&balancer.pool, Some(second_copy::start)),
         };
         self.attempts.has_new_connection.set(false);
         let was_answering = balancer.pool.is_answering();

@@ -8,13 +8,12 @@ use std::sync::Arc;
 
 use balance::CoarseInstant;
 use balance::reachability::ServerState;
-use exchange::{CgiScript, ProxyError, Request, RetryLimit};
+use exchange::{CgiScript, LocalFuture, ProxyError, Request, Response, RetryLimit};
 use http::Method;
 use routing::{Endpoint, LoadBalancer, Reachability, ReportedWait, Server, ServerPool, Service};
 use telemetry::ReasonCode;
 
 use crate::http::request_origin::Downstream;
-use crate::upstream::lateness::SecondResponse;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::recovery_probes;
 use crate::worker::Worker;
@@ -40,12 +39,25 @@ pub(crate) struct AttemptProgress {
     /// Whether the attempt counts toward avoiding its server. A site check does not.
     pub(crate) is_judged: bool,
     pub(crate) wait: Cell<ReportedWait>,
+    /// Set if the attempt may send a second copy of its request.
+    pub(crate) send_copy: Option<CopySender>,
+}
+
+/// Sends a request to the server with an index, beside a first attempt.
+pub(crate) type CopySender =
+    for<'a> fn(&'a Attempt<'a>, usize, Request) -> LocalFuture<'a, Option<SecondResponse>>;
+
+/// The response to a second copy.
+pub(crate) struct SecondResponse {
+    /// The index of its server.
+    pub(crate) index: usize,
+    pub(crate) response: Response,
 }
 
 impl AttemptProgress {
     #[inline]
-    pub(crate) fn new(pool: &ServerPool) -> Self {
-        Self { is_judged: pool.needs_response_events(), ..Self::default() }
+    pub(crate) fn new(pool: &ServerPool, send_copy: Option<CopySender>) -> Self {
+        Self { is_judged: pool.needs_response_events(), wait: Cell::default(), send_copy }
     }
 }
 

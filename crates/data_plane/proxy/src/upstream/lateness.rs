@@ -7,21 +7,10 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
-use exchange::{LocalFuture, Request, Response, RetryLimit};
-use routing::{Pick, SessionRole, UsageGuard, UsageKind};
+use exchange::{LocalFuture, Request, RetryLimit};
 
-use crate::http::request_origin::Downstream;
-use crate::upstream::attempt::{Attempt, AttemptHistory, AttemptProgress};
-use crate::upstream::balancer_feedback::{RequestTracker, log_episode, record_result};
-use crate::upstream::forward::forward;
-use crate::upstream::watched_forward::forward_watched;
-
-/// The response to a second copy.
-pub(crate) struct SecondResponse {
-    /// The index of its server.
-    pub(crate) index: usize,
-    pub(crate) response: Response,
-}
+use crate::upstream::attempt::{Attempt, SecondResponse};
+use crate::upstream::balancer_feedback::log_episode;
 
 pub(super) struct LatenessWatch<'a> {
     attempt: &'a Attempt<'a>,
@@ -67,48 +56,15 @@ impl<'a> LatenessWatch<'a> {
     }
 
     fn send_second_copy(&mut self, peer: usize) {
-        let Attempt { balancer, history, worker, .. } = self.attempt;
+        let Attempt { balancer, history, worker, progress, .. } = self.attempt;
+        let Some(send) = progress.send_copy else { return };
         let pool = &balancer.pool;
         // Another site may have inherited the address of a server that has left meanwhile.
         if worker.snapshot().has_http_server(pool.service_name(), pool.server_name(peer))
             && pool.retry_budget().is_none_or(|budget| budget.try_acquire())
         {
             history.has_second_copy.set(true);
-            self.second_copy = Some(Box::pin(send(self.attempt, peer, self.request.clone_head())));
+            self.second_copy = Some(send(self.attempt, peer, self.request.clone_head()));
         }
     }
-}
-
-/// Returns the response if it is better than waiting for the first server.
-async fn send(first: &Attempt<'_>, index: usize, mut request: Request) -> Option<SecondResponse> {
-    let Attempt { worker, balancer, .. } = *first;
-    let (pool, server) = (&balancer.pool, &balancer.servers[index]);
-    let pick = Pick { index, is_pinned: true, session: SessionRole::None, set_cookie: None };
-    let slot = match pool.has_limits() {
-        true => Some(pool.try_acquire_slot(&pick, &[])?.1),
-        false => None,
-    };
-    let _usage = UsageGuard::new(&*server.endpoint, UsageKind::Request);
-    let client_pool =
-        worker.connection_pool.for_client(first.downstream.connection, server, &balancer.transport);
-    let attempt = Attempt {
-        worker,
-        // The first copy watches the client, and uses its timer.
-        downstream: &Downstream { client: None, ..*first.downstream },
-        balancer,
-        server,
-        index,
-        is_pinned: true,
-        connections: client_pool.as_ref().unwrap_or(&worker.connection_pool),
-        history: &AttemptHistory::without_reroutes(),
-        progress: AttemptProgress::new(pool),
-    };
-    let tracker = RequestTracker::begin(&attempt, slot);
-    let result = match server.endpoint.needs_watch() {
-        true => forward_watched(&attempt, &mut request).await,
-        false => forward(&attempt, &mut request).await,
-    };
-    let is_served = record_result(&attempt, &request, &result);
-    let response = tracker.finish(result).ok().filter(|_| is_served)?;
-    Some(SecondResponse { index, response })
 }
