@@ -299,13 +299,16 @@ fn check_source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
     let may_copy = !uses_utilities || is_in("import_verify") || path.ends_with("url_redaction.rs");
     let is_pure = PURE_CRATES.into_iter().any(is_in);
     let is_hot = code.iter().any(|line| line.starts_with("//! hot path"));
+    let may_lock = UNCONTENDED_LOCK_FILES.iter().any(|file| path.ends_with(file));
     let forbidden: &[&str] = match (is_pure, is_hot) {
         (true, _) => &FORBIDDEN_IN_PURE_CRATES,
-        (false, true) if !path.ends_with(UNCONTENDED_LOCK_FILE) => &LOCK_TYPES,
+        (false, true) => &LOCK_TYPES,
         (false, _) => &[],
     };
     for line in code.iter().filter(|line| !line.trim_start().starts_with("//")) {
-        if let Some(word) = forbidden.iter().find(|word| line.contains(**word)) {
+        if let Some(word) = forbidden.iter().find(|word| line.contains(**word))
+            && !(may_lock && LOCK_TYPES.contains(word))
+        {
             report(format!("uses {word}, which ARCHITECTURE.md forbids here"));
         }
         if let Some(problem) = text_decisions::check(line).filter(|_| is_product) {
@@ -360,8 +363,8 @@ const FORBIDDEN_IN_PURE_CRATES: [&str; 8] = [
 ];
 /// Files of the hot path take no lock.
 const LOCK_TYPES: [&str; 2] = ["Mutex", "RwLock"];
-/// The exception in ARCHITECTURE.md.
-const UNCONTENDED_LOCK_FILE: &str = "upstream/http2/socket_io.rs";
+/// The exceptions in ARCHITECTURE.md: no worker ever waits for these locks.
+const UNCONTENDED_LOCK_FILES: [&str; 2] = ["upstream/http2/socket_io.rs", "avoidance/mod.rs"];
 
 /// Checks that every scenario has a recording, and every recording a scenario.
 fn check_recordings(scenarios: &Path, problems: &mut Vec<String>) -> Result<()> {
