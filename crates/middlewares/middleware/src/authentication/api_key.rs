@@ -1,7 +1,8 @@
 //! `apiKey`: API key authentication against a list of key hashes.
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::collections::{HashSet, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -33,7 +34,13 @@ struct KeyTable {
     sha1_digests: HashSet<String>,
     slow_hashes: Vec<PasswordHash>,
     cache: CredentialCache,
+    /// For each undecided key, how many slow hashes it has failed. Requests with the same key share
+    /// the work, and a client that has timed out continues where it left off.
+    scans: Mutex<VecDeque<(CredentialMac, usize)>>,
 }
+
+/// Clients can invent any number of keys. A scan that is forgotten starts again.
+const SCANS_MAX: usize = 1024;
 
 impl ApiKey {
     pub(crate) fn new(
@@ -63,7 +70,7 @@ impl ApiKey {
         Ok(Self {
             source: TokenSource::new("apiKey.keySource", &key_source)?,
             is_base64: !secret_non_base64_encoded,
-            keys: Arc::new(KeyTable { sha1_digests, slow_hashes, cache }),
+            keys: Arc::new(KeyTable { sha1_digests, slow_hashes, cache, scans: Mutex::default() }),
             hash_pool: &CPU_POOL,
         })
     }
@@ -88,20 +95,20 @@ impl ApiKey {
         key: BasicCredentials,
     ) -> Result<(), Response> {
         let (mac, key) = (self.keys.cache.compute_mac(&key), Arc::new(key.password));
-        for index in 0..self.keys.slow_hashes.len() {
+        let mut index = 0;
+        loop {
             let (keys, key) = (Arc::clone(&self.keys), Arc::clone(&key));
             let job = move || keys.try_slow_hash(index, &key, mac);
-            let verdict = match index {
+            let step = match index {
                 0 => self.hash_pool.run(requester, job).await,
                 _ => self.hash_pool.run_next(requester, job).await,
             };
-            match verdict.ok_or_else(overload_response)? {
-                Some(true) => return Ok(()),
-                Some(false) => break,
-                None => {}
+            match step.ok_or_else(overload_response)? {
+                ControlFlow::Break(true) => return Ok(()),
+                ControlFlow::Break(false) => return Err(self.unauthorized_response()),
+                ControlFlow::Continue(next) => index = next,
             }
         }
-        Err(self.unauthorized_response())
     }
 }
 
@@ -119,14 +126,39 @@ impl KeyTable {
         self.cache.get(self.cache.compute_mac(key))
     }
 
-    /// Computes one slow hash, after all earlier ones. Returns `None` if a later one may match.
-    fn try_slow_hash(&self, index: usize, key: &[u8], mac: CredentialMac) -> Option<bool> {
+    /// Computes the next slow hash of a key that has failed those before `index`. Returns the
+    /// verdict, or the index to continue at.
+    fn try_slow_hash(
+        &self,
+        index: usize,
+        key: &[u8],
+        mac: CredentialMac,
+    ) -> ControlFlow<bool, usize> {
         // Another request may have verified the same key while this one was queued.
-        self.cache.get(mac).or_else(|| {
-            let is_valid = self.slow_hashes[index].matches(key);
-            let is_decided = is_valid || index + 1 == self.slow_hashes.len();
-            is_decided.then_some(is_valid).inspect(|_| self.cache.insert(mac, is_valid))
-        })
+        if let Some(is_valid) = self.cache.get(mac) {
+            return ControlFlow::Break(is_valid);
+        }
+        let index = self.advance_scan(mac, index);
+        let is_valid = self.slow_hashes[index].matches(key);
+        if is_valid || index + 1 == self.slow_hashes.len() {
+            self.cache.insert(mac, is_valid);
+            return ControlFlow::Break(is_valid);
+        }
+        ControlFlow::Continue(self.advance_scan(mac, index + 1))
+    }
+
+    /// Records that a key has failed the hashes before `index`, and returns the first untried one.
+    fn advance_scan(&self, mac: CredentialMac, index: usize) -> usize {
+        let mut scans = self.scans.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, untried)) = scans.iter_mut().find(|(scanned, _)| *scanned == mac) {
+            *untried = index.max(*untried);
+            return *untried;
+        }
+        if scans.len() == SCANS_MAX {
+            scans.pop_front();
+        }
+        scans.push_back((mac, index));
+        index
     }
 }
 
@@ -225,6 +257,7 @@ mod tests {
             sha1_digests: HashSet::new(),
             slow_hashes: hashes.iter().map(|hash| PasswordHash::new(hash)).collect(),
             cache: CredentialCache::new(hashes.len()).expect("randomness"),
+            scans: Mutex::default(),
         };
         let hash_pool: &BlockingPool = Box::leak(Box::new(BlockingPool::new(1, 8)));
         let middleware = ApiKey { keys: Arc::new(keys), hash_pool, ..middleware(true) };
@@ -246,6 +279,25 @@ mod tests {
         assert_eq!(middleware.keys.verify_fast(&last_key()), Some(true));
         check(&middleware, "b", None);
         check(&middleware, "d", Some(401));
+    }
+
+    #[test]
+    fn requests_with_one_key_share_its_scan() {
+        let hashes = ["a", "b", "c"].map(|key| bcrypt::hash(key, 4).expect("a hash"));
+        let keys = KeyTable {
+            sha1_digests: HashSet::new(),
+            slow_hashes: hashes.iter().map(|hash| PasswordHash::new(hash)).collect(),
+            cache: CredentialCache::new(hashes.len()).expect("randomness"),
+            scans: Mutex::default(),
+        };
+        let first_turn = |key: &[u8]| {
+            let credentials = BasicCredentials { user: String::new(), password: key.to_vec() };
+            keys.try_slow_hash(0, key, keys.cache.compute_mac(&credentials))
+        };
+        let expected =
+            [ControlFlow::Continue(1), ControlFlow::Continue(2), ControlFlow::Break(true)];
+        assert_eq!([(); 3].map(|()| first_turn(b"c")), expected);
+        assert_eq!(first_turn(b"a"), ControlFlow::Break(true));
     }
 
     #[test]
