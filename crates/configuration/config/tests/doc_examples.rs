@@ -20,8 +20,8 @@ fn yaml_examples_in_docs_decode_without_diagnostics() {
         if path.extension().is_none_or(|it| it != "md") || path.ends_with("reference.md") {
             continue;
         }
-        // The tests of the chart render its values.
-        if path.ends_with("helm.md") || path.ends_with("helm-values.md") {
+        // The tests of the chart render its values, and a playbook is no configuration.
+        if ["helm.md", "helm-values.md", "ansible.md"].iter().any(|it| path.ends_with(it)) {
             continue;
         }
         let page = fs::read_to_string(&path).expect("a page is text");
