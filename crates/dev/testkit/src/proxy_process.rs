@@ -140,7 +140,7 @@ pub fn send_signal(pid: u32, name: &str) -> Result<()> {
 }
 
 /// Returns a command that inherits neither Traefik's options nor an HTTP proxy.
-pub(crate) fn isolated_command(binary: &Path) -> Command {
+pub fn isolated_command(binary: &Path) -> Command {
     let mut command = Command::new(binary);
     for (name, _) in std::env::vars() {
         let upper = name.to_uppercase();

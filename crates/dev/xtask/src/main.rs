@@ -48,7 +48,7 @@ usage: cargo xtask <command>; each has a --help
   differences   list Ferrovia's intentional differences from Traefik, as Markdown
   reference     generate docs/reference.md and its subpages from the configuration types
   bench         benchmark against other proxies; also `bench instructions`, `middlewares`, `waf`,
-                `reload`, `outage`, `network`, `workers`, `data-nodes`, `storm`
+                `reload`, `inputs`, `growth`, `outage`, `network`, `workers`, `data-nodes`, `storm`
   soak          check that reloads and shutdowns under load lose no requests; `soak pair` runs
                 the whole product for 90 minutes
   rest          measure the resource usage of an idle proxy
@@ -70,7 +70,7 @@ usage: cargo xtask <command>; each has a --help
 /// A command's name, `--help` text and entry point.
 type Command = (&'static str, &'static str, fn(Options) -> Result<()>);
 
-const COMMANDS: [Command; 33] = [
+const COMMANDS: [Command; 35] = [
     ("record", record_replay::USAGE, record_replay::record),
     ("replay", record_replay::USAGE, record_replay::replay),
     ("differences", "usage: cargo xtask differences\n", list_traefik_differences::run),
@@ -82,6 +82,8 @@ const COMMANDS: [Command; 33] = [
     ("bench outage", bench::outage::USAGE, bench::outage::run),
     ("bench data-nodes", bench::data_nodes::USAGE, bench::data_nodes::run),
     ("bench reload", bench::reload::USAGE, bench::reload::run),
+    ("bench inputs", bench::inputs::USAGE, bench::inputs::run),
+    ("bench growth", bench::growth::USAGE, bench::growth::run),
     ("bench storm", bench::storm::USAGE, bench::storm::run),
     ("bench tcp", bench::tcp::USAGE, bench::tcp::run),
     ("bench waf", bench::waf::USAGE, bench::waf::run),

@@ -32,10 +32,20 @@ impl ProxyFixture {
 
     /// Writes the static file. Both arguments are lines of YAML.
     pub(crate) fn write_static(&self, entry_points: &str, extra: &str) -> Result<()> {
+        self.write_static_with_providers(entry_points, "", extra)
+    }
+
+    /// Writes the static file, with more providers than the file provider.
+    pub(crate) fn write_static_with_providers(
+        &self,
+        entry_points: &str,
+        providers: &str,
+        extra: &str,
+    ) -> Result<()> {
         let text = format!(
             "global: {{checkNewVersion: false, sendAnonymousUsage: false}}\n\
              entryPoints:\n  traefik: {{address: \"127.0.0.1:{}\"}}\n{entry_points}\
-             providers:\n  providersThrottleDuration: 1ms\n  file: {{directory: {}}}\n\
+             providers:\n  providersThrottleDuration: 1ms\n  file: {{directory: {}}}\n{providers}\
              api: {{insecure: true}}\nping: {{}}\n{extra}\n",
             self.api_port.number(),
             self.directory.0.join("dynamic").display(),

@@ -20,7 +20,7 @@ use crate::compared_proxies::{
 use crate::external_programs::{Invocation, require};
 
 mod callgrind;
-mod cases;
+pub(super) mod cases;
 mod cpu_time;
 mod table;
 

@@ -5,6 +5,7 @@
 //! traffic stays on loopback, every step has a timeout, and all child processes exit with this one.
 //! Every proxy, including Ferrovia, must be treated as a black box with configuration files.
 
+mod action_cost;
 mod alternation;
 mod config_churn;
 mod cpu_pinning;
@@ -13,9 +14,11 @@ pub(crate) mod data_nodes;
 mod everyday;
 mod goal_table;
 mod goals;
+pub(crate) mod growth;
 mod h2load;
 mod handshake;
 pub(crate) mod http3;
+pub(crate) mod inputs;
 pub(crate) mod instructions;
 mod isolation;
 mod load_stats;

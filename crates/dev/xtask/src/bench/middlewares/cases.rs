@@ -4,38 +4,38 @@ use crate::compared_proxies::{BenchRequest, HOST};
 
 /// One middleware alone on a route.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Case {
+pub(in crate::bench) struct Case {
     /// Its name in the table and in the configuration.
-    pub(super) name: &'static str,
+    pub(in crate::bench) name: &'static str,
     /// A description of the measured work.
-    pub(super) description: &'static str,
+    pub(in crate::bench) description: &'static str,
     /// The settings, as one line of YAML.
-    pub(super) settings: &'static str,
+    pub(in crate::bench) settings: &'static str,
     /// Extra request header lines. The baseline route gets the same ones.
-    pub(super) extra_headers: &'static str,
-    pub(super) kind: Kind,
+    pub(in crate::bench) extra_headers: &'static str,
+    pub(in crate::bench) kind: Kind,
 }
 
 /// Whether Ferrovia implements the middleware as asynchronous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(in crate::bench) enum Kind {
     Sync,
     Async,
 }
 
 impl Case {
     /// Returns the baseline case without middlewares.
-    pub(super) fn baseline(extra_headers: &'static str) -> Self {
+    pub(in crate::bench) fn baseline(extra_headers: &'static str) -> Self {
         Self { name: "none", description: "", settings: "", extra_headers, kind: Kind::Sync }
     }
 
     /// Returns the route's hostname. All have the same length, because length affects the count.
-    pub(super) fn host(&self) -> String {
+    pub(in crate::bench) fn host(&self) -> String {
         let index = CASES.iter().position(|case| case.name == self.name).map_or(0, |it| it + 1);
         format!("m{index:02}.{HOST}")
     }
 
-    pub(super) fn request(&self) -> BenchRequest {
+    pub(in crate::bench) fn request(&self) -> BenchRequest {
         BenchRequest { host: self.host(), path: "/shop/page".to_owned() }
     }
 }
@@ -44,11 +44,15 @@ const fn sync_case(name: &'static str, description: &'static str, settings: &'st
     Case { name, description, settings, extra_headers: "", kind: Kind::Sync }
 }
 
-const fn async_case(name: &'static str, description: &'static str, settings: &'static str) -> Case {
+pub(in crate::bench) const fn async_case(
+    name: &'static str,
+    description: &'static str,
+    settings: &'static str,
+) -> Case {
     Case { name, description, settings, extra_headers: "", kind: Kind::Async }
 }
 
-pub(super) const CASES: &[Case] = &[
+pub(in crate::bench) const CASES: &[Case] = &[
     sync_case("addPrefix", "a prefix", "{addPrefix: {prefix: /v1}}"),
     sync_case(
         "stripPrefix",
