@@ -34,6 +34,19 @@ impl CandidateDirectory {
         self.installed.iter().find(|it| it.canonicalize().is_ok_and(|it| it == file)).cloned()
     }
 
+    /// Returns `true` if a directory is another version of this one, and not a part of it: both
+    /// have a file at the same relative path.
+    pub(crate) fn is_replaced_by(&self, directory: &Path) -> bool {
+        let mut paths = self.installed.iter().filter_map(|file| file.strip_prefix(&self.root).ok());
+        paths.any(|path| directory.join(path).is_file())
+    }
+
+    /// Returns the installed files that are not among `operands`.
+    pub(crate) fn neighbors(&self, operands: &[PathBuf]) -> Vec<PathBuf> {
+        let named = BTreeSet::from_iter(operands.iter().filter_map(|it| self.find_installed(it)));
+        self.installed.difference(&named).cloned().collect()
+    }
+
     /// Returns the provider's path for a file that may not exist yet. `target` is a path in the
     /// directory, or relative to it.
     pub(crate) fn resolve_target(&self, target: &Path) -> Result<PathBuf, String> {
@@ -59,7 +72,13 @@ impl CandidateDirectory {
         let new = read_objects(candidate);
         let free = self.installed.iter().filter(|file| !self.substitutes.contains_key(*file));
         let namesakes = free.clone().filter(|file| file.file_name() == candidate.file_name());
-        if let Some(file) = namesakes.max_by_key(|file| count_shared(&read_objects(file), &new)) {
+        let namesakes = namesakes.filter_map(|file| {
+            // Subdirectories often have unrelated files of one name, such as `site.yml`.
+            let has_same_path = candidate.ends_with(file.strip_prefix(&self.root).ok()?);
+            let count = count_shared(&read_objects(file), &new);
+            (has_same_path || count > 0).then_some((count, file))
+        });
+        if let Some((_, file)) = namesakes.max() {
             return Some(file.clone());
         }
         let versions = free.filter_map(|file| {

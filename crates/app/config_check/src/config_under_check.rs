@@ -35,6 +35,8 @@ pub(crate) struct CheckTarget {
     pub(crate) hint: Option<&'static str>,
     /// Says which file each candidate replaces.
     pub(crate) placements: Vec<String>,
+    /// The installed files among which the candidates are checked.
+    pub(crate) neighbors: Vec<PathBuf>,
 }
 
 impl CheckTarget {
@@ -120,6 +122,7 @@ impl CheckTarget {
                 source_name: source,
                 hint,
                 placements: Vec::new(),
+                neighbors: Vec::new(),
             },
             loaded,
         )
@@ -165,7 +168,7 @@ impl CheckTarget {
         &mut self,
         configuration: &StaticConfiguration,
     ) -> Result<Option<FileProvider>, Diagnostic> {
-        let InputFiles { dynamic, is_dynamic_complete, replaced, .. } = &self.input_files;
+        let InputFiles { dynamic, dynamic_directories, replaced, .. } = &self.input_files;
         let settings = configuration.providers.file.as_ref();
         let known = settings.and_then(FileProvider::new).map(|it| it.files()).unwrap_or_default();
         let known = BTreeSet::from_iter(known.iter().filter_map(|file| file.canonicalize().ok()));
@@ -173,8 +176,11 @@ impl CheckTarget {
         if replaced.is_none() && dynamic.iter().all(is_known) {
             return Ok(None);
         }
-        let directory = CandidateDirectory::open(configuration).filter(|_| !is_dynamic_complete);
-        if let Some(mut directory) = directory {
+        let directory = CandidateDirectory::open(configuration);
+        let is_complete = directory.as_ref().is_some_and(|directory| {
+            dynamic_directories.iter().any(|operand| directory.is_replaced_by(operand))
+        });
+        if let Some(mut directory) = directory.filter(|_| !is_complete) {
             match replaced {
                 Some(replaced) => {
                     let path = directory.resolve_target(replaced);
@@ -184,11 +190,11 @@ impl CheckTarget {
                 None => directory.place_all(dynamic),
             }
             self.placements = directory.describe();
+            self.neighbors = directory.neighbors(dynamic);
             return Ok(Some(directory.into_provider()));
         }
         let has_one_file = settings.is_some_and(|it| it.directory.is_empty());
-        let replaces_all = settings.is_some() && (has_one_file || *is_dynamic_complete);
-        if !replaces_all {
+        if !has_one_file && !is_complete {
             self.unavailable_sources.providers.insert("file".into());
         }
         Ok(Some(candidate_files::read_alone(dynamic, replaced.as_deref())))

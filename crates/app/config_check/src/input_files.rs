@@ -14,8 +14,8 @@ pub struct InputFiles {
     pub(crate) compose: Vec<PathBuf>,
     /// Dynamic configuration for the `file` provider.
     pub(crate) dynamic: Vec<PathBuf>,
-    /// Whether `dynamic` is a whole directory, and not a part of the provider's.
-    pub(crate) is_dynamic_complete: bool,
+    /// The directories in which files of `dynamic` were found.
+    pub(crate) dynamic_directories: Vec<PathBuf>,
     /// The path that the one file in `dynamic` will have.
     pub(crate) replaced: Option<PathBuf>,
     /// Consul service definitions.
@@ -44,7 +44,7 @@ impl InputFiles {
             let inside = find_dynamic_files(dir);
             if !inside.is_empty() {
                 named.dynamic.extend(inside);
-                named.is_dynamic_complete = true;
+                named.dynamic_directories.push(dir.to_owned());
                 continue;
             }
             let name = argument.to_lowercase();

@@ -1,12 +1,13 @@
 //! Runs all checks and renders their findings.
 
 use std::collections::HashSet;
+use std::path::Path;
 use std::time::SystemTime;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::load_static::{LoadedStaticConfig, StaticConfigSource};
 use config::static_config::{EntryPoint, StaticConfiguration};
-use config::{Diagnostic, DiagnosticObject, DiagnosticObjectKind};
+use config::{Diagnostic, DiagnosticObject, DiagnosticObjectKind, SourceLocation};
 use config_edit::excerpt::{RenderedDiagnostic, SourceExcerpts};
 use control::group_diagnostics;
 use proxy::entry_point_config;
@@ -30,6 +31,8 @@ pub struct CheckReport {
     object_counts: String,
     /// Referenced objects that were assumed to exist elsewhere.
     assumed_objects: Vec<String>,
+    /// How many findings of other files were left out, because the candidates do not cause them.
+    unrelated_count: usize,
 }
 
 impl CheckReport {
@@ -54,10 +57,42 @@ impl CheckReport {
         self.assumed_objects.append(&mut other.assumed_objects);
         self.target.source_name.extend([", ", other.target.source_name.as_str()]);
         self.object_counts.clear();
+        self.unrelated_count = self.unrelated_count.max(other.unrelated_count);
         self
     }
 
+    /// Leaves out what the other files have without the candidates too. Otherwise one broken file
+    /// would block the deployment of all others, and two would block each other's repair.
     fn for_one_config(input_files: InputFiles, flags: Vec<String>) -> Self {
+        let static_configs = input_files.static_configs.clone();
+        let mut report = Self::run_checks(input_files, flags.clone());
+        let neighbors = report.target.neighbors.clone();
+        let is_in_neighbor = |finding: &Diagnostic| {
+            let file = finding.place.as_ref().map_or("", |place| &*place.file);
+            let file = Path::new(file.trim_end_matches(SourceLocation::RENDERED_SUFFIX));
+            neighbors.iter().any(|neighbor| neighbor == file)
+        };
+        if !report.diagnostics.iter().any(is_in_neighbor) {
+            return report;
+        }
+        let files = InputFiles { dynamic: neighbors.clone(), static_configs, ..Default::default() };
+        let installed = Self::run_checks(files, flags).diagnostics;
+        let contains = |all: &[Diagnostic], finding: &Diagnostic| {
+            all.iter().any(|it| it.place == finding.place && it.message == finding.message)
+        };
+        // A file that does not load keeps its last good objects active, and its repair may drop one.
+        let repairs_file = installed
+            .iter()
+            .any(|it| it.is_error() && it.object.is_none() && !contains(&report.diagnostics, it));
+        let is_unrelated = |finding: &mut Diagnostic| {
+            let is_comparable = !repairs_file || finding.object.is_none();
+            is_comparable && is_in_neighbor(finding) && contains(&installed, finding)
+        };
+        report.unrelated_count = report.diagnostics.extract_if(.., is_unrelated).count();
+        report
+    }
+
+    fn run_checks(input_files: InputFiles, flags: Vec<String>) -> Self {
         let service = SystemdUnit::for_current_process();
         let (mut target, loaded) = CheckTarget::load(input_files, flags);
         let LoadedStaticConfig { configuration, source, mut diagnostics } = loaded;
@@ -124,14 +159,29 @@ impl CheckReport {
         }
         target.locate_and_filter(&mut diagnostics);
         diagnostic_output::sort(&mut diagnostics);
-        Self { diagnostics, target, source, systemd_unit: service, object_counts, assumed_objects }
+        Self {
+            diagnostics,
+            target,
+            source,
+            systemd_unit: service,
+            object_counts,
+            assumed_objects,
+            unrelated_count: 0,
+        }
     }
 
     /// Renders the findings with repetitions condensed, and a summary.
     pub fn render_text(&self) -> String {
         let diagnostics = group_diagnostics(&self.diagnostics);
+        let unrelated = match self.unrelated_count {
+            0 => String::new(),
+            count => format!(
+                "left out {} that other files already have; see `ferrovia check` without a file\n",
+                diagnostic_output::pluralize(count, "finding")
+            ),
+        };
         format!(
-            "{}{}{}: {}{}{}",
+            "{}{}{unrelated}{}: {}{}{}",
             diagnostic_output::render_with_links(&diagnostics),
             String::from_iter(self.target.placements.iter().map(|it| escape_line(it) + "\n")),
             escape_line(&self.target.source_name),

@@ -54,13 +54,32 @@ pub(crate) fn run(args: &Arguments) -> ExitCode {
     if is_alike { ExitCode::SUCCESS } else { ExitCode::from(1) }
 }
 
-/// An object with errors is not built, and so not compared. That is harmless only if it is in
-/// another file than the compared ones, and no object that it may use has changed.
+/// An object with errors is not built, and so not compared. That is harmless only if it comes from
+/// a source that both sides share, and nothing that it may use has changed.
 fn may_hide_differences(old: &LoadedSide, new: &LoadedSide) -> bool {
-    let is_unchanged = || old.evaluated.configuration() == new.evaluated.configuration();
+    let is_unchanged = || {
+        // The file provider's options name the operands.
+        let [old_static, new_static] = [old, new].map(|side| {
+            let mut configuration = side.configuration.clone();
+            configuration.providers.file = None;
+            configuration
+        });
+        old_static == new_static && old.evaluated.configuration() == new.evaluated.configuration()
+    };
     [old, new].iter().any(|side| {
+        let is_shared = |error: &Diagnostic| {
+            let is_about_provider = error.place.is_none() && error.object.is_none();
+            is_about_provider || is_in_neighbor(error, side.candidate.as_deref())
+        };
         let mut errors = side.evaluated.diagnostics.iter().filter(|it| it.is_error()).peekable();
-        errors.peek().is_some() && !(errors.all(|it| side.is_in_neighbor(it)) && is_unchanged())
+        errors.peek().is_some() && !(errors.all(is_shared) && is_unchanged())
+    })
+}
+
+/// Returns `true` for a finding in another file than the compared one.
+fn is_in_neighbor(finding: &Diagnostic, candidate: Option<&Path>) -> bool {
+    candidate.zip(finding.place.as_ref()).is_some_and(|(candidate, place)| {
+        Path::new(place.file.trim_end_matches(SourceLocation::RENDERED_SUFFIX)) != candidate
     })
 }
 
@@ -106,8 +125,7 @@ impl LoadedSide {
             && let Some(directory) = CandidateDirectory::open(&configuration)
         {
             let files = place_operand(directory, Path::new(&text), operands);
-            let side = Self::new(file, configuration, Some(files))?;
-            return Ok(Self { candidate: Some(text.into()), ..side });
+            return Self::new(file, configuration, Some((text.into(), files)));
         }
         let provider = configuration.providers.file.take().unwrap_or_default();
         let (directory, filename) =
@@ -116,13 +134,14 @@ impl LoadedSide {
         Self::new(file, configuration, None)
     }
 
-    /// Evaluates a configuration. Invalid objects are ignored, as at startup. A file that fails to
-    /// load is an error, because the comparison would be meaningless.
+    /// Evaluates a configuration. Invalid objects are ignored, as at startup. A compared file that
+    /// fails to load is an error, because the comparison would be meaningless.
     fn new(
         file: &str,
         mut configuration: StaticConfiguration,
-        files: Option<providers::FileProvider>,
+        placement: Option<(PathBuf, providers::FileProvider)>,
     ) -> Result<Self, String> {
+        let (candidate, files) = placement.unzip();
         // No address list is loaded here. Missing proxies would close routers, and hide their changes.
         for entry_point in configuration.entry_points.values_mut() {
             entry_point.forwarded_headers.trusted_lists.clear();
@@ -137,9 +156,8 @@ impl LoadedSide {
         let (evaluated, _) = offline_evaluation::evaluate_providers(&configuration, providers);
         let errors: Vec<Diagnostic> =
             evaluated.diagnostics.iter().filter(|found| found.is_error()).cloned().collect();
-        if errors
-            .iter()
-            .any(|error| FILE_ERROR_CODES.contains(&error.code) && error.object.is_none())
+        let mut own_errors = errors.iter().filter(|it| !is_in_neighbor(it, candidate.as_deref()));
+        if own_errors.any(|error| FILE_ERROR_CODES.contains(&error.code) && error.object.is_none())
         {
             return Err(diagnostic_output::render(&errors).trim_end().to_owned());
         }
@@ -151,14 +169,7 @@ impl LoadedSide {
             ));
         }
         let explainable = offline_evaluation::build_explainable(&configuration, &evaluated);
-        Ok(Self { configuration, evaluated, explainable, candidate: None })
-    }
-
-    /// Returns `true` for a finding in a source that both sides share.
-    fn is_in_neighbor(&self, finding: &Diagnostic) -> bool {
-        self.candidate.as_ref().zip(finding.place.as_ref()).is_some_and(|(candidate, place)| {
-            Path::new(place.file.trim_end_matches(SourceLocation::RENDERED_SUFFIX)) != candidate
-        })
+        Ok(Self { configuration, evaluated, explainable, candidate })
     }
 
     fn diff_input(&self) -> DiffInput<'_> {

@@ -84,6 +84,66 @@ fn candidate_directory_must_be_complete() {
 }
 
 #[test]
+fn part_of_the_directory_is_checked_among_the_rest() {
+    let blog = WIKI.replace("wiki", "blog");
+    let files = [("team/blog.yml", &*blog), ("live/team/blog.yml", &*blog)];
+    check(&files[..1], "check --strict team", 0, &["a new file"]);
+    check(&files, "check --strict team", 0, &["in place of live/team/blog.yml"]);
+    check(&[("team/blog.yml", &blog.replace("staff", "staf"))], "check team", 1, &["staf@file"]);
+    let elsewhere = TempDir::with_files("gates", &[("ferrovia.yml", STATIC), files[0]]);
+    run(elsewhere.path(), "check --configFile=ferrovia.yml team", 0, &["not checked"]);
+}
+
+#[test]
+fn namesake_in_another_subdirectory_is_not_replaced() {
+    let [blog, shop] = ["blog", "shop"].map(|name| WIKI.replace("wiki", name));
+    let files = [("live/blog/site.yml", &*blog), ("shop/site.yml", &*shop), ("site.yml", &*blog)];
+    check(&files, "check --strict shop/site.yml", 0, &["a new file", "3 routers"]);
+    check(&files, "check --strict site.yml", 0, &["in place of live/blog/site.yml"]);
+}
+
+#[test]
+fn errors_that_other_files_already_have_do_not_block_a_candidate() {
+    let moved = WIKI.replace("10.0.0.1", "10.0.0.2");
+    let misspelled = WIKI.replace("wiki", "blog").replace("staff", "staf");
+    for broken in ["http: [", &misspelled] {
+        let files = [("live/blog.yml", broken), ("wiki.yml", &moved)];
+        check(&files, "check --strict wiki.yml", 0, &["left out 1 finding"]);
+        check(&files, "check wiki.yml live/blog.yml", 1, &["live/blog.yml:"]);
+        check(&files, "diff live/wiki.yml wiki.yml", 1, &["loadBalancer.servers"]);
+        check(&[files[0], ("blog.yml", broken)], "check blog.yml", 1, &["error: blog.yml:"]);
+    }
+}
+
+#[test]
+fn repair_of_a_file_must_keep_what_other_files_use() {
+    let repair = |text: &str, code: i32, expected: &str| {
+        let installed = [("ferrovia.yml", STATIC), ("live/wiki.yml", WIKI)];
+        let broken = [("live/common.yml", "http: ["), ("live/blog.yml", "http: [")];
+        let files = [&installed[..], &broken, &[("common.yml", text)]].concat();
+        let directory = TempDir::with_files("gates", &files);
+        run(directory.path(), "check --configFile=ferrovia.yml common.yml", code, &[expected]);
+    };
+    repair(COMMON, 0, "left out 1 finding");
+    repair(&COMMON.replace("staff", "office"), 1, "live/wiki.yml:3:");
+}
+
+#[test]
+fn unreachable_provider_hides_nothing_if_nothing_has_changed() {
+    let docker = STATIC.replace("{file:", "{docker: {endpoint: 'unix://absent.sock'}, file:");
+    let wider = COMMON.replace("10.0.0.0/8", "0.0.0.0/0");
+    let files = [("ferrovia.yml", &*docker), ("live/common.yml", COMMON), ("new.yml", &*wider)];
+    let directory = TempDir::with_files("gates", &[&files[..], &[("same.yml", COMMON)]].concat());
+    let diff = |operands: &str, code: i32| {
+        run(directory.path(), &format!("diff {operands}"), code, &["absent.sock"]);
+    };
+    diff("ferrovia.yml ferrovia.yml", 0);
+    diff("--configFile=ferrovia.yml live/common.yml same.yml", 0);
+    // A container may use the middleware.
+    diff("--configFile=ferrovia.yml live/common.yml new.yml", 2);
+}
+
+#[test]
 fn diff_compares_files_among_the_others() {
     let moved = WIKI.replace("10.0.0.1", "10.0.0.2");
     let files = [("old.yml", WIKI), ("new.yml", &*moved)];
