@@ -13,13 +13,15 @@ import { setToken, tokenHeaders } from "./session.js";
  * @typedef {object} Action
  * @property {string} label The button's text.
  * @property {string} subject What the action applies to.
- * @property {string | null} warning The consequence to confirm, or `null` to act at once.
+ * @property {Warning | null} warning The consequence to confirm, or `null` to act at once.
  * @property {string[]} path
  * @property {string[]} [domains] Those of the certificate that it concerns.
  * @property {object | ((form: HTMLFormElement) => object)} body
  * @property {() => unknown} [fields] Renders the inputs that `body` reads.
  * @property {(response: any) => string} success
  */
+
+/** @typedef {string | (() => Promise<string>)} Warning A function finds it out on each click. */
 
 const TOAST_MS = 6000;
 
@@ -69,22 +71,30 @@ export const serverButton = (service, { url, state }) =>
       `If ${service} has no other server, new clients get 503.`,
   });
 
-/** @param {{name: string, status: string, isLastReady?: boolean}} node */
-export const nodeButton = ({ name, status, isLastReady }) =>
+/** @param {{name: string, status: string}} node */
+export const nodeButton = ({ name, status }) =>
   ["ready", "drained"].includes(status)
-    ? drainButton(name, status, ["nodes", name], {
-        body: {},
-        warning: isLastReady
-          ? "This is the last ready node. `/ping` will fail on every node, so load balancers have none left."
-          : "The node fails `/ping`, so that load balancers move its traffic to other nodes.",
-      })
+    ? drainButton(name, status, ["nodes", name], { body: {}, warning: () => nodeWarning(name) })
     : null;
+
+/**
+ * Asks the API, because another node may have been drained since the page was updated.
+ * @param {string} name
+ */
+async function nodeWarning(name) {
+  /** @type {{name: string, isLastReady?: boolean}[] | null} */
+  const nodes = await get(["nodes"], { details: true, node: "_local" }, undefined).catch(() => null);
+  if (!nodes) return "The node fails `/ping`. It is unknown whether another node is ready.";
+  return nodes.some((node) => node.name === name && node.isLastReady)
+    ? "This is the last ready node. `/ping` will fail on every node, so load balancers have none left."
+    : "The node fails `/ping`, so that load balancers move its traffic to other nodes.";
+}
 
 /**
  * @param {string} subject
  * @param {string} state
  * @param {string[]} path
- * @param {{body: object, warning: string}} drain
+ * @param {{body: object, warning: Warning}} drain
  */
 function drainButton(subject, state, path, { body, warning }) {
   const isReady = state === "ready";
@@ -101,9 +111,15 @@ function drainButton(subject, state, path, { body, warning }) {
 /** @param {Action} action */
 export function button(action) {
   const click = async () => {
-    if (action.warning) return openDialog(action, null);
+    if (typeof action.warning === "string") return openDialog(action, action.warning);
+    if (action.warning) {
+      const warning = await action.warning();
+      // The user may have left the page, or clicked again.
+      const isWanted = node.isConnected && !document.querySelector(".action-dialog");
+      return isWanted && openDialog(action, warning);
+    }
     node.disabled = true;
-    await run(action).catch((problem) => openDialog(action, problem));
+    await run(action).catch((problem) => openDialog(action, null, problem));
     node.disabled = false;
   };
   const name = `${action.label} ${action.subject}`;
@@ -131,12 +147,13 @@ async function run({ path, body, success }, form) {
 /**
  * Asks for confirmation, or shows why the action failed.
  * @param {Action} action
- * @param {unknown} problem
+ * @param {string | null} warning
+ * @param {unknown} [problem]
  */
-const openDialog = (action, problem) =>
+const openDialog = (action, warning, problem) =>
   confirmDialog({
     title: `${action.label} ${action.subject}`,
-    warning: action.warning && prose(action.warning),
+    warning: warning && prose(warning),
     label: action.label,
     fields: action.fields?.(),
     run(form) {

@@ -89,6 +89,7 @@ export async function list(segments, parameters, signal) {
     items: json,
     total: total === null ? json.length : Number(total),
     hasMore: Number(headers.get("x-next-page")) > 1,
+    lacksNodes: Number(headers.get("x-missing-node-count")) > 0,
   };
 }
 

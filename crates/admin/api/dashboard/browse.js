@@ -4,7 +4,7 @@
 import { keep, list } from "./api.js";
 import { collection, h, put, write } from "./dom.js";
 import { count, several } from "./format.js";
-import { failure, nothing, page } from "./parts.js";
+import { failure, noneKnown, nothing, page } from "./parts.js";
 
 const PER_PAGE = 50;
 const PAUSE_MS = 150;
@@ -141,7 +141,7 @@ export function browse({
     }
   }
 
-  function show({ items, total }) {
+  function show({ items, total, lacksNodes }) {
     place.removeAttribute("aria-busy");
     const first = (wish.page - 1) * PER_PAGE + 1;
     write(
@@ -152,12 +152,9 @@ export function browse({
     );
     if (!items.length) {
       const isFiltered = wish.search || wish.status;
-      put(
-        place,
-        isFiltered
-          ? nothing("No results found.", "Try a different search or clear the filter.")
-          : nothing(...none),
-      );
+      const noResults = ["No results found.", "Try a different search or clear the filter."];
+      const empty = isFiltered ? noResults : none;
+      put(place, lacksNodes ? noneKnown(`${noun}s`) : nothing(...empty));
     } else {
       fill(items);
       if (content.parentElement !== place) put(place, content);

@@ -9,8 +9,8 @@ import { link, mark, remainingClients, section } from "./parts.js";
 
 /**
  * @typedef {{requests: number, connections: number, stickyClients: number}} Usage
- * @typedef {{protocol: string, service: string, remaining: Usage, awaitsHealth: boolean,
- *   checkFailure?: string}} Member
+ * @typedef {{protocol: string, service: string, server: string, remaining: Usage,
+ *   awaitsHealth: boolean, checkFailure?: string}} Member
  * @typedef {object} Machine
  * @property {string} name
  * @property {keyof typeof STATES} state
@@ -115,10 +115,12 @@ function describe({ state, deadline, remaining, missingNodes, lastServerOf, need
   return [
     h("p", {}, summary, closing ? ` Connections close at ${closing}.` : null),
     ...problems.map((text) => h("p", { class: "bad" }, text)),
-    ...servers.map(({ protocol, service, remaining, awaitsHealth, checkFailure }) =>
+    ...servers.map(({ protocol, service, server, remaining, awaitsHealth, checkFailure }) =>
       h(
         "div",
         { class: "below" },
+        h("code", {}, server),
+        " in ",
         link("services", service, protocol),
         ` (${protocol.toUpperCase()}): `,
         awaitsHealth ? "not healthy yet" : remainingClients(remaining) || "no clients reported",

@@ -106,6 +106,10 @@ function serverSign(server) {
 /** Why new clients avoid a server on any node, if they do. */
 const avoidanceReason = (server) =>
   server.conditions?.find((it) => it.startsWith("avoided: "))?.slice("avoided: ".length);
+/** An empty list proves nothing about a node that has not replied. */
+export const noneKnown = (things) =>
+  nothing(`No ${things} are known.`, "A node that has sent no data may have some.");
+
 /** The clients that still use a server or a machine. Empty if there are none. */
 export const remainingClients = ({ requests, connections, stickyClients }) =>
   [

@@ -49,6 +49,18 @@ export function watchPermissions() {
   load();
 }
 
+/**
+ * Tells whether the user's allowed hosts cover what a page of the editor changes. It asks the API,
+ * because the object may have been saved a moment ago.
+ * @param {string[]} page The segments after `#/editor`.
+ * @param {AbortSignal} signal
+ */
+export async function isWithinLimit(page, signal) {
+  /** @type {Permissions} */
+  const { limit } = await get(["permissions"], {}, signal).catch(() => permissions);
+  return !limit || allowsEditing(limit, page);
+}
+
 /** @param {HTMLElement} main */
 function markForbidden(main) {
   for (const node of main.querySelectorAll(OFFERS)) node.classList.toggle("forbidden", !allows(node));
@@ -82,8 +94,8 @@ function allowsAction({ hosts, services, middlewares }, { path: [first, kind, na
  * @param {string[]} page The segments after `#/editor`.
  */
 function allowsEditing({ routers, services, middlewares, unused }, [first, kind, name]) {
-  if (first === "sites") return routers.includes(kind);
-  if (first !== "http") return !["tcp", "udp", "tls"].includes(first);
+  if (first === "sites") return name === "clone" || routers.includes(kind);
+  if (first !== "http") return !["tcp", "udp", "tls", "files"].includes(first);
   if (!name) return true;
   const own = { routers, services, middlewares }[kind] ?? [];
   return name.endsWith("@file") && (own.includes(name) || unused.includes(name));

@@ -6,6 +6,7 @@ import { icon, name, nothing, page } from "./parts.js";
 
 const PAUSE_MS = 120;
 const URL_LIKE = /^(https?|wss?|tcp|tls|udp):\/\/[^\s/]/i;
+const HOSTNAME_LIKE = /^[\w-]+(\.[\w-]+)+(:\d+)?(\/\S*)?$/;
 const KINDS = {
   router: ["Routers", "routers", ({ name: text, protocol }) => page([protocol, "routers", text])],
   service: [
@@ -82,7 +83,7 @@ export function prepare(dialog) {
     try {
       const found = await get(["search"], { search }, signal);
       write(number, `${found.length} results`);
-      const all = [...groups(found, search), URL_LIKE.test(search) ? explanation(search) : []].flat();
+      const all = [...groups(found, search), explanation(urlsOf(search, found))].flat();
       put(results, all.length ? all : nothing(`No results for “${search}”.`));
     } catch (problem) {
       if (!signal.aborted) put(results, nothing(problem.message));
@@ -139,11 +140,19 @@ function groups(found, search) {
   });
 }
 
-/** Leads to what becomes of requests for a URL. */
-const explanation = (url) =>
-  group("Explain", [
-    entry(page(["explain"], { url }), "explain", "Show how this URL is routed", url),
-  ]);
+/** A hostname that no rule spells out may still match one, such as a `HostRegexp`. */
+function urlsOf(search, found) {
+  if (URL_LIKE.test(search)) return [search];
+  const isUnknownHost = !found.length && HOSTNAME_LIKE.test(search);
+  return isUnknownHost ? [`https://${search}`, `http://${search}`] : [];
+}
+
+/** Leads to what becomes of requests for URLs. */
+function explanation(urls) {
+  const link = (url) =>
+    entry(page(["explain"], { url }), "explain", "Show how this URL is routed", url);
+  return urls.length ? group("Explain", urls.map(link)) : [];
+}
 
 const group = (title, entries) =>
   h("section", { "aria-label": title }, h("h2", {}, title), h("ul", {}, entries));

@@ -121,6 +121,8 @@ fn cause_and_fix(verdict: &Value) -> String {
 fn targets(upstream: &Value, fallback: &str) -> String {
     match join(&upstream["targets"], &upstream["targetCount"]) {
         targets if targets.is_empty() => cell(&upstream[fallback]),
+        // The site form's redirects end in the capture group that keeps the path.
+        targets if upstream["kind"] == "redirect" => targets.trim_end_matches("${1}").to_owned(),
         targets => targets,
     }
 }

@@ -354,7 +354,8 @@ fn is_closed_on_purpose(routes: &[SiteRoute<'_>]) -> bool {
 /// A forgotten drain may be why no server is left.
 fn to_problem(verdict: &Verdict, servers: &[PoolMember<'_>]) -> Problem {
     let drains = drained_machines(servers).into_iter();
-    let drains: String = drains.map(|name| format!(" The machine `{name}` is drained.")).collect();
+    let drains: String =
+        drains.map(|name| format!(" The machine `{name}` is out of service.")).collect();
     Problem::new(&format!("{}{drains}", verdict.cause), verdict.fix.as_deref().unwrap_or_default())
 }
 

@@ -107,7 +107,7 @@ const TELLERS = {
     ];
   },
   diagnostics({ total, found, mended, new: fresh, gone }) {
-    const first = fresh[0]?.message ?? null;
+    const first = [fresh[0]?.object, fresh[0]?.message].filter(Boolean).join(": ") || null;
     const sign = found
       ? mark(fresh.some((one) => one.severity === "error") ? "error" : "warning", "Findings", true)
       : mark("good", "Resolved", true);

@@ -49,7 +49,7 @@ export function show({ main, signal }) {
   const fill = collection(body, (/** @type {ClusterNode} */ node) => node.name, row);
   const note = "Cluster nodes that share certificates and limits.";
   main.append(heading("Nodes", { note }), place, details);
-  keep(signal, 2, null, async () => {
+  keep(signal, 2, "health", async () => {
     /** @type {[ClusterNode[], { startDate: string }]} */
     const [nodes, { startDate }] = await Promise.all([
       get(["nodes"], { details: true }, signal),
@@ -75,7 +75,7 @@ function row() {
   const update = (node) =>
     COLUMNS.forEach(({ cell }, index) => {
       const content = h("div", {}, cell(node));
-      renew(cells[index], [content.textContent, node.isLastReady], () => [...content.childNodes]);
+      renew(cells[index], content.textContent, () => [...content.childNodes]);
     });
   return { node: h("tr", {}, cells), update };
 }

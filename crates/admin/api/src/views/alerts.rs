@@ -256,7 +256,7 @@ fn drain_notices<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     let endpoints = http.chain(tcp.chain(udp).map(|it| &it.endpoint));
     let machines = BTreeSet::from_iter(endpoints.filter_map(|it| it.drained_machine.load_full()));
     let notice = |machine: &str| {
-        let cause = format!("The machine `{machine}` is drained.");
+        let cause = format!("The machine `{machine}` is out of service.");
         let fix = format!("When it is ready, run `ferrovia machine resume {machine}`.");
         Arc::new(Verdict::new(State::Notice, Code::MachineDrained, cause).with_fix(fix))
     };

@@ -31,8 +31,10 @@ fn machine_drain_shows_its_progress_until_a_reboot_is_safe() {
     desk.browser.evaluate("document.querySelector('[name=deadline]').value = '0s'");
     desk.click_on("dialog .main");
     desk.browser.wait_for_text("Safe to reboot.");
+    desk.open("");
+    desk.browser.wait_for_text("The machine 127.0.0.1 is out of service.");
     desk.reopen_site("r");
-    desk.browser.wait_for_text("is drained with its machine");
+    desk.browser.wait_for_text("its machine is out of service");
 
     desk.open("http/servers");
     desk.press("Resume machine");
@@ -53,5 +55,5 @@ fn drain_switch_and_drain_button_show_each_other() {
     desk.click_on("dialog .main");
     desk.browser.wait_for_text("Resume");
     desk.reopen_site("r");
-    desk.browser.wait_for_text(&format!("{} is drained in this service", first.1));
+    desk.browser.wait_for_text(&format!("{} gets no new clients", first.1));
 }

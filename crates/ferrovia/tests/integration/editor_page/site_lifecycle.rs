@@ -128,7 +128,7 @@ fn redirect_to_a_site_without_https_arrives_and_its_end_is_guarded() {
     desk.browser.wait_for_text("A redirect would not arrive");
     desk.reopen_site("r");
     desk.redirect("www.shop.localhost");
-    desk.browser.wait_for_text("redirects in a loop, through");
+    desk.browser.wait_for_text("redirects in a loop, back to");
     desk.save_site();
     desk.browser.wait_for_text("http://shop.localhost/ redirects in a loop.");
 }

@@ -131,6 +131,12 @@ fn roles_are_offered_only_what_they_may_do() {
     desk.check_offers("sites/shop.test", "Host(`shop.test`)", &[]);
     desk.check_offers("http/services/blog%40file", "127.0.0.1:2", &["Drain", "Edit"]);
     desk.check_offers("http/services/shop%40file", "127.0.0.1:3", &[]);
+    for page in ["sites/r%40file", "http/services/shop%40file", "files/editor.yml"] {
+        desk.check_offers("sites/shop.test", "Host(`shop.test`)", &[]);
+        desk.open(&format!("editor/{page}"));
+        desk.browser.wait_for_text("You have read-only access.");
+    }
+    desk.reopen_site("blog");
 
     switch_to(&mut desk, "tom");
     desk.check_offers("sites", "blog.test", &[]);

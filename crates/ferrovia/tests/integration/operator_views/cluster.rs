@@ -85,11 +85,12 @@ fn dashboard_speaks_for_both_nodes_or_says_that_it_cannot() {
     await_match(&mut browser, ".servers tbody tr", "Drained");
 
     // The last ready node has its own question, and its drain is an issue and an event.
-    assert_eq!(run(first, "cluster drain c2").0, Some(0));
     open(&mut browser, first, "nodes");
-    browser.wait_for_text("The last ready node");
+    browser.wait_for("document.querySelector(`[aria-label='Drain c2']`)");
+    assert_eq!(run(first, "cluster drain c2").0, Some(0));
     browser.click_when_present("[aria-label='Drain c1']");
     await_match(&mut browser, "dialog", "This is the last ready node");
+    browser.wait_for_text("The last ready node");
     confirm_with_token(&mut browser);
     browser.wait_for("document.querySelector(`[aria-label='Resume c1']`)");
     open(&mut browser, first, "");
@@ -111,6 +112,10 @@ fn dashboard_speaks_for_both_nodes_or_says_that_it_cannot() {
     second.wait_for_exit();
     open(&mut browser, first, "?node=c2");
     await_match(&mut browser, ".attention", "Status unknown: no data from c2");
+    open(&mut browser, first, "diagnostics?node=c2");
+    browser.wait_for_text("No findings are known.");
+    open(&mut browser, first, "requests?node=c2");
+    browser.wait_for_text("No matching requests are known.");
     open(&mut browser, first, "http/services/s@file");
     await_match(&mut browser, ".servers tbody tr", r"Drained\s+no clients");
 }

@@ -3,6 +3,7 @@
 import { connection } from "../../api.js";
 import { h, put } from "../../dom.js";
 import { failure, heading, nothing, page } from "../../parts.js";
+import { isWithinLimit } from "../../permissions.js";
 import { resumeAfterLogin } from "../../session.js";
 import { me } from "./calls.js";
 import * as certificates from "./certificates.js";
@@ -53,13 +54,16 @@ export async function show({ main, segments: [area, ...path], query, signal }) {
       return login.show({ main, query, ways: problem.answer.ways ?? [], signal, done: again });
     return void put(main, heading("Editor"), failure(problem));
   }
+  // Beyond their hosts, limited editors get the page that a viewer gets.
+  const isReadOnly = person.hosts && !(await isWithinLimit(path, signal));
   if (signal.aborted) return;
   if (!hasLooked)
     look(signal).then(
       () => (hasLooked = true),
       () => {},
     );
-  const context = { main, path, query, signal, person };
+  const role = isReadOnly ? "viewer" : person.role;
+  const context = { main, path, query, signal, person: { ...person, role } };
   const [first, kind] = path;
   if (area === "settings") return settings.show(context);
   if (first === "users") return location.replace(page(["settings"]));

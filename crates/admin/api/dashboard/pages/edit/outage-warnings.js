@@ -28,7 +28,7 @@ export const redirectWarning = (redirects) =>
     redirects.map(({ url, end, reason }) => [
       h("code", {}, url),
       reason === "loop"
-        ? [" redirects in a loop, through ", h("code", {}, end), "."]
+        ? [" redirects in a loop, back to ", end === url ? "itself" : h("code", {}, end), "."]
         : [" redirects to ", h("code", {}, end), ", which no site here would serve."],
     ]),
   );

@@ -53,12 +53,17 @@ export function show({ main, signal, person }) {
     all.find((user) => user.name === name)?.unconfirmed
       ? `User ${name} saved. To allow backups, edit the user and enter your own password.`
       : `User ${name} saved.`;
+  /** Replaces the last message, also that of the form for a new user. */
+  const tell = (text) => {
+    put(add.querySelector("[role=status]"));
+    write(status, text);
+  };
   const isSelf = (name) => person.by === "password" && name === person.name;
   const remove = (name) =>
     confirmRemoval("user", name, async () => {
       await call(["users"], { name, remove: true }, signal);
       put(editing);
-      write(status, `User ${name} removed.`);
+      tell(`User ${name} removed.`);
       await load();
     });
   const edit = (user) => {
@@ -72,10 +77,10 @@ export function show({ main, signal, person }) {
       // An owner who steps down may no longer see this page.
       if (isSelf(user.name) && change.role) return location.reload();
       await load();
-      write(status, saved(user.name));
+      tell(saved(user.name));
     };
     const needsCode = all.some(({ name, factor }) => isSelf(name) && factor);
-    write(status, "");
+    tell("");
     put(editing, userForm(user, { person, needsCode, save, cancel: () => put(editing), signal }))
       .querySelector("select")
       .focus();
@@ -121,6 +126,7 @@ export function show({ main, signal, person }) {
       wish.hosts = allowedHosts(hosts.value, role.value);
       await call(["users"], { ...wish, create: true }, signal);
       await load();
+      tell("");
       return saved(wish.name);
     },
     signal,

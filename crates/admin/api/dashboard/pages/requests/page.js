@@ -4,7 +4,7 @@
 import { get, keep, Problem } from "../../api.js";
 import { h, put, renew, write } from "../../dom.js";
 import { count, moment, several } from "../../format.js";
-import { heading, nothing, page } from "../../parts.js";
+import { heading, noneKnown, nothing, page } from "../../parts.js";
 import { follow } from "../../series.js";
 import { trafficCharts } from "../../traffic-charts.js";
 import { openDetails } from "./details.js";
@@ -116,7 +116,8 @@ function resultView(main, signal, showMore) {
       const part = requests.length < matched ? `${first} ${count(requests.length)} of ` : "";
       const lost = dropped ? ` ${count(dropped)} were not recorded because of overload.` : "";
       write(summary, `${part}${several(matched, "request")} in memory.${lost}`);
-      renew(message, [!matched, filter], () => (matched ? null : emptyState(found, filter)));
+      const shown = [!matched, filter, found.missingNodes];
+      renew(message, shown, () => (matched ? null : emptyState(found, filter)));
       renew(top, [topPaths, topClients, topErrors, filter], () => topLists(found, filter));
       table.update(found);
       inFlight.update(found.inFlight ?? [], found.isInFlightKnown);
@@ -135,7 +136,8 @@ function resultView(main, signal, showMore) {
  * @param {SearchResult} found
  * @param {Filter} filter
  */
-function emptyState({ started }, filter) {
+function emptyState({ started, missingNodes }, filter) {
+  if (missingNodes?.length) return noneKnown("matching requests");
   const since = `Requests have been recorded since ${moment(new Date(started))}.`;
   if (!Object.keys(filter).length) return nothing("No requests yet.", since);
   const ids = filter.id ? " Requests have an ID with the entry point option requestId." : "";

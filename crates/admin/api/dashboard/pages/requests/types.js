@@ -26,7 +26,7 @@
  *   started: string, dropped: number, matched: number, requests: LoggedRequest[],
  *   topPaths: ?TopList, topClients: ?TopList, topErrors: TopList, inFlight?: InFlightRequest[],
  *   slowestPaths: ?(Timing & { path: string })[], slowestServers: (Timing & { server: string })[],
- *   timedSeconds: ?number, isInFlightKnown: boolean,
+ *   timedSeconds: ?number, isInFlightKnown: boolean, missingNodes?: { node: string }[],
  *   reasons: Record<string, { cause: string, fix: string }>,
  * }} SearchResult
  */

@@ -21,7 +21,7 @@ export function drainNote(service) {
         "p",
         {},
         h("code", {}, url),
-        ` is drained ${drainedMachine ? "with its machine" : "in this service"}, whatever you set here. `,
+        ` gets no new clients, whatever you set here: ${drainedMachine ? "its machine" : "it"} is out of service. `,
         h("a", { href: page(path) }, "Resume it on the service's page."),
       ),
     );
