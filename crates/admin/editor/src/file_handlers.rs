@@ -18,7 +18,7 @@ use crate::file_content::{
     content_to_json, redact_content, redact_for_repair, try_content_to_json,
 };
 use crate::object_graph::ObjectGraph;
-use crate::{Author, Editor, active_files, drafts, site_form};
+use crate::{Author, Editor, active_files, site_form};
 
 impl Editor {
     /// Lists the files, or returns one.
