@@ -12,8 +12,8 @@
 //!   `crates/control_plane/provider_api/src/file_error_hints.rs`
 //! - Output: `diagnostic_output.rs`, `sarif.rs`
 
-mod candidate_files;
 mod broken_redirects;
+mod candidate_files;
 mod config_under_check;
 pub mod diagnostic_output;
 pub mod edit_validator;

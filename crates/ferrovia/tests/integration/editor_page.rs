@@ -15,8 +15,8 @@ mod site_routing;
 mod site_staging;
 mod sites;
 mod stale_pages;
-mod users;
 mod unsaved_input;
+mod users;
 mod waf_allow;
 
 use std::fs;

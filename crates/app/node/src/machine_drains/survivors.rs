@@ -44,7 +44,9 @@ impl Survivors {
         let is_down = |id| {
             self.results.get(id).is_some_and(|(time, is_up)| !is_up && time.elapsed() < RESULT_TTL)
         };
-        let available = pool.available_endpoints(CoarseInstant::from_instant(Instant::now()));
+        let now = CoarseInstant::from_instant(Instant::now());
+        // An avoided server gets too few requests for a long run of failures.
+        let available = pool.available_endpoints(now).filter(|it| !it.responses.is_avoided(now));
         let (going, staying): (Vec<_>, Vec<_>) = available.partition(|it| leaving.contains(&it.id));
         // Nothing evaluates sites without the API or alerts. A URL that fails everywhere is no cause.
         let keeps_failing = |it: &&Endpoint| {
