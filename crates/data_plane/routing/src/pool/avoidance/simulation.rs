@@ -212,17 +212,23 @@ fn varying(mean_ms: f64, url: f64) -> Work {
 }
 
 fn check_healthy(sites: &[Site]) {
-    for (site, seed) in sites.iter().flat_map(|site| [(site, 1), (site, 2)]) {
-        let simulation = Simulation::run(site, 10_000, seed);
+    const RUN_COUNT: u64 = 10;
+    for site in sites {
         let name = site.name;
-        for (server, weight) in site.weights.iter().enumerate() {
-            let expected = f64::from(100 * weight) / f64::from(site.weights.iter().sum::<u32>());
-            let share = simulation.share(server);
-            assert!((share - expected).abs() <= 3.0, "{name}: server {server} got {share:.1}%");
+        // Copies come in clusters, so their rate shows only over several runs.
+        let mut copies = 0;
+        for seed in 1..=RUN_COUNT {
+            let simulation = Simulation::run(site, 10_000, seed);
+            let total_weight: u32 = site.weights.iter().sum();
+            for (server, weight) in site.weights.iter().enumerate() {
+                let expected = f64::from(100 * weight) / f64::from(total_weight);
+                let share = simulation.share(server);
+                assert!((share - expected).abs() <= 3.0, "{name}: server {server} got {share:.1}%");
+            }
+            assert_eq!(simulation.notice_count, 0, "{name} was logged");
+            copies += (simulation.attempts.len() - simulation.visits.len()) as u64;
         }
-        let copies = simulation.attempts.len() - simulation.visits.len();
-        assert!(copies <= 1, "{name}: {copies} of 10,000 requests were sent twice");
-        assert_eq!(simulation.notice_count, 0, "{name} was logged");
+        assert!(copies <= RUN_COUNT, "{name}: {copies} of 100,000 requests were sent twice");
     }
 }
 
