@@ -55,7 +55,9 @@ fn avoidance_promotes_no_backup() {
 #[test]
 fn waiting_reads_of_a_frozen_server_get_a_second_copy_and_writes_do_not() {
     let (proxy, [a, b]) = start_pair(json!({}));
+    // A read that came between the writes would give both to the same server.
     let writes = [(); 2].map(|()| send(&proxy, "POST /hold-b", ""));
+    eventually("both writes arrive", || a.count("POST") + b.count("POST") == 2);
     let mut reads = Vec::new();
     // Each read stays open, so `a` gets more than were sent only through second copies.
     eventually("a second copy", || {
