@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::{Cluster, RpcError};
+use edit_history::Repository;
 use editor::{ControlNodes, Editor, PeerError};
 use replication::{BoxFuture, ReplicatedStore};
-use revisions::Repository;
 use serde_json::Value;
 
 pub(crate) struct EditorNodes {

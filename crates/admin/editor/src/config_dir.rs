@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use config::validate_editable_name;
 use config_edit::check_editable;
-pub(crate) use revisions::sha256_hex;
+pub(crate) use edit_history::sha256_hex;
 use storage::staged_file::StagedFile;
 
 use crate::error::EditorError;

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use control::ControlPlaneState;
+use edit_history::diff::{self, Hunk};
+use edit_history::{EditRef, Repository};
 use replication::ReplicatedStore;
-use revisions::diff::{self, Hunk};
-use revisions::{EditRef, Repository};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::{DirectoryStore, Store, StoredObject, WriteCondition};

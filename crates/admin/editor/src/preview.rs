@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use config::static_config::Editor as Settings;
 use config_edit::{FoldedText, KeyPathSegment};
-use revisions::diff;
+use edit_history::diff;
 use serde_json::{Value, json};
 
 use crate::api_request::EditorRequest;

@@ -5,7 +5,7 @@ use std::path::Path;
 use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind as Kind, DecodedConfig};
 use control::ControlPlaneState;
-use revisions::object_path;
+use edit_history::object_path;
 use routing::compile::{CompileError, ObjectStatus, RuntimeStatus};
 
 use crate::active_files::find_loaded;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
-use revisions::{Edit, FileLineage, FileState};
+use edit_history::{Edit, FileLineage, FileState};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

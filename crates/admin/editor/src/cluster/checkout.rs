@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
-use revisions::{EditRevision, FileState, Head, LOG_LENGTH_MAX, PendingEdits};
+use edit_history::{EditRevision, FileState, Head, LOG_LENGTH_MAX, PendingEdits};
 use serde_json::json;
 use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use config::static_config::Editor as Settings;
 use control::ControlPlaneState;
+use edit_history::{EditRevision, FileState};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use revisions::{EditRevision, FileState};
 use serde::{Deserialize, Serialize};
 
 use super::status::HoldReason;

@@ -1,10 +1,10 @@
 //! Applies edits to all control nodes of a cluster.
 //!
-//! The author's node commits an edit to the chain of [`revisions`] ([`publish`]). Every node writes
-//! the head to its own files, unless that would overwrite something that the cluster does not know
-//! ([`checkout`]). The response waits for the other nodes ([`progress`]). What remains different is a
-//! finding ([`status`]) until an owner chooses a version ([`resolve`]), or all members have the same
-//! one ([`agreement`]).
+//! The author's node commits an edit to the chain in [`edit_history`] ([`publish`]). Every node
+//! writes the head to its own files, unless that would overwrite something that the cluster does
+//! not know ([`checkout`]). The response waits for the other nodes ([`progress`]). What remains
+//! different is a finding ([`status`]) until an owner chooses a version ([`resolve`]), or all
+//! members have the same one ([`agreement`]).
 
 mod acknowledgement;
 mod agreement;
@@ -24,9 +24,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::static_config::{Editor as Settings, StaticConfiguration};
+use edit_history::{FileState, GarbageCollector, Repository, StorePolicy};
 use replication::kinds::EDITOR_PREFIX;
 use replication::{BoxFuture, ReplicatedStore};
-use revisions::{FileState, GarbageCollector, Repository, StorePolicy};
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 

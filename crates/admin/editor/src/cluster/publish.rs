@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use config::static_config::Editor as Settings;
+use edit_history::{Draft, Edit, EditRef, StorePolicy};
 use replication::WriteError;
-use revisions::{Draft, Edit, EditRef, StorePolicy};
 
 use super::{ClusterState, lock};
 use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
-use revisions::LostEdit;
+use edit_history::LostEdit;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

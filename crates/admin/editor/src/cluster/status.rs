@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::{Cause, Diagnostic, DiagnosticObjectKind};
-use revisions::{Head, LostEdit, OpenConflict};
+use edit_history::{Head, LostEdit, OpenConflict};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

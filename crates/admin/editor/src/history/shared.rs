@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use edit_history::Repository;
 use replication::items::{decode_items, replace_items};
 use replication::{PendingWrite, ReplicatedStore};
-use revisions::Repository;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -8,7 +8,7 @@ use config_edit::{KeyPathSegment, ValueEdit, edit};
 use super::{ChangedFile, redacted_diff};
 use crate::config_dir::sha256_hex;
 use crate::drafts::changed_paths;
-use revisions::diff::*;
+use edit_history::diff::*;
 
 const OLD: &str = "a:\n  x: 1\n  y: 2\nb:\n  x: 1\n  y: 2\nc:\n  x: 1\n";
 

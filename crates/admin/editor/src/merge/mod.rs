@@ -4,7 +4,7 @@
 //! together from the blocks of both sides, which keeps their comments and layout (`outline.rs`), and
 //! is corrected wherever it does not parse to that result.
 //!
-//! Only the node that accepts an edit runs this. Forks between nodes are merged in `revisions`,
+//! Only the node that accepts an edit runs this. Forks between nodes are merged in `edit_history`,
 //! where all releases must get the same bytes.
 
 mod lists;

@@ -45,7 +45,7 @@ impl Dependencies {
             }
             let object = find(&key).and_then(ConfigObject::decode).unwrap_or_default();
             let local_name = split_name(&name).0;
-            let mut references = revisions::written_references(&object, kind, local_name);
+            let mut references = edit_history::written_references(&object, kind, local_name);
             if let Some(router) = RouterView::find(&object, kind, local_name) {
                 let has_default_tls = router.tls_options == Some("");
                 references.extend(has_default_tls.then(|| (Kind::TlsOptions, "default".into())));

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use edit_history::{Edit, EditRevision, GarbageCollector, Repository, StorePolicy};
 use futures_util::future::{Either, join, join_all, select};
 use replication::WriteError;
-use revisions::{Edit, EditRevision, GarbageCollector, Repository, StorePolicy};
 use tokio::time::sleep;
 
 use crate::block_on;

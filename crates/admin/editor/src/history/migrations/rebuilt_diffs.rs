@@ -84,7 +84,7 @@ const BYTES_MAX: usize = 32 << 20;
 
 #[cfg(test)]
 mod tests {
-    use revisions::diff;
+    use edit_history::diff;
 
     use super::*;
     use crate::drafts::changed_paths;
