@@ -150,7 +150,7 @@ impl<'a> Printer<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::test_arguments;
+    use crate::dispatch::test_arguments;
 
     fn check(args: &[&str], expected: Result<LogsArgs, &str>) {
         let parsed = test_arguments("logs", args).and_then(|args| parse_args(&args));

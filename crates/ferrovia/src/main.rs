@@ -6,35 +6,38 @@
 //!
 //! Start at `startup.rs`, which has the main event loop.
 //!
-//! - Command line: [`command_line`] parses it, and `command.rs` calls the command's file
-//! - Shared by commands: `output.rs`
+//! - Command line: [`command_line`] parses it, and `dispatch.rs` calls the module
+//!   `<name>_command` for `ferrovia <name>`
+//! - Shared by commands: `output.rs`, `local_node.rs`
 //! - The running server: `server.rs`, `control_plane.rs`
 //! - Process-wide state and internal services: `state_and_builtins.rs`
 
-mod admin_socket_commands;
 mod alerts;
 mod api_nodes;
-mod backup_commands;
-mod ca_commands;
-mod check;
-mod command;
+mod backup_command;
+mod ca_command;
+mod check_command;
+mod cluster_command;
 mod command_line_provider;
 mod control_plane;
 mod dashboard_settings;
-mod diff;
+mod diff_command;
+mod dispatch;
 mod editor_nodes;
 mod explain_command;
-mod hash_password;
-mod healthcheck;
-mod history_commands;
+mod hash_password_command;
+mod healthcheck_command;
+mod history_command;
 mod import_command;
+mod local_node;
 mod logs_command;
-mod machine_commands;
+mod machine_command;
 mod machine_handler;
 mod output;
 mod proxy_command;
-mod quickstart;
-mod reset_password;
+mod quickstart_command;
+mod reload_command;
+mod reset_password_command;
 mod server;
 mod startup;
 mod state_and_builtins;
@@ -42,6 +45,7 @@ mod status_command;
 mod status_handler;
 mod upgrade_command;
 mod version;
+mod version_command;
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -66,7 +70,7 @@ fn main() -> ExitCode {
     }
     let args: Vec<String> =
         std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
-    command::run(&args)
+    dispatch::run(&args)
 }
 
 /// Returns `true` if standard output should be colored.

@@ -340,7 +340,7 @@ const PRIVATE_TLDS: [&str; 9] =
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::test_arguments;
+    use crate::dispatch::test_arguments;
 
     fn parse(args: &[&str]) -> Result<ProxyArgs, String> {
         ProxyArgs::parse(&test_arguments("proxy", args)?)

@@ -122,7 +122,7 @@ impl ProcessState {
         let (certificate_statuses, orders) = watch::channel(Vec::new());
         let source = api::NodeAlertSource::new(state, orders, Arc::clone(&probes), journal.clone());
         let local_ca = LocalCa::new(cluster.replicated_store().clone());
-        crate::ca_commands::serve(&cluster, local_ca.clone(), control_state.subscribe());
+        crate::ca_command::serve(&cluster, local_ca.clone(), control_state.subscribe());
         Ok(Self {
             started_at,
             shutdown,
@@ -419,7 +419,7 @@ fn create_editor(configuration: &StaticConfiguration, process: &ProcessState) ->
         Handle::current(),
     ));
     nodes.inspect(|nodes| nodes.serve(&editor));
-    crate::history_commands::serve(&process.cluster, Arc::clone(&editor));
-    crate::reset_password::serve(&process.cluster, Arc::clone(&editor));
+    crate::history_command::serve(&process.cluster, Arc::clone(&editor));
+    crate::reset_password_command::serve(&process.cluster, Arc::clone(&editor));
     editor
 }

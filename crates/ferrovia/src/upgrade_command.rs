@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::net::UnixStream;
 use util::terminal::escape_line;
 
-use crate::admin_socket_commands;
+use crate::local_node;
 use crate::output::OutputFormat;
 
 /// The instance to upgrade.
@@ -52,7 +52,7 @@ fn parse(args: &Arguments) -> Result<(Target, UpgradeMode), ExitCode> {
     match (pid, flags.first()) {
         (Some(pid), None) => Ok((Target::Process(pid), mode)),
         (Some(_), Some(flag)) => Err(usage(&format!("unexpected argument {flag:?} beside --pid"))),
-        (None, _) => Ok((Target::Socket(admin_socket_commands::socket_path(flags)?), mode)),
+        (None, _) => Ok((Target::Socket(local_node::socket_path(flags)?), mode)),
     }
 }
 

@@ -257,7 +257,7 @@ mod tests {
     use config::static_config::{Api, EntryPoint, EntryPointTls};
 
     use super::*;
-    use crate::command::test_arguments;
+    use crate::dispatch::test_arguments;
 
     fn read(args: &[&str]) -> Result<ExplainArgs, String> {
         ExplainArgs::parse(&test_arguments("explain", args)?)

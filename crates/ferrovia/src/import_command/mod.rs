@@ -103,7 +103,7 @@ impl Options {
             format: self.format,
             output_dir: &folder_text,
             is_simple: self.is_simple,
-            hash_password: |password| crate::hash_password::hash(password).ok(),
+            hash_password: |password| crate::hash_password_command::hash(password).ok(),
             generate_password: auth::random_id,
         };
         let import = import::import(&settings, &files).map_err(|parse_errors| {
@@ -244,7 +244,7 @@ const PACKAGED_CONFIG: &str = include_str!("../../../../packaging/ferrovia.yml")
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::test_arguments;
+    use crate::dispatch::test_arguments;
 
     fn parse(args: &[&str]) -> Result<Options, String> {
         Options::parse(&test_arguments("import", args)?)

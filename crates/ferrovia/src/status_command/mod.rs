@@ -13,7 +13,8 @@ use http::{Request, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::admin_socket_commands::{LocalNode, format_node_table};
+use crate::cluster_command::format_node_table;
+use crate::local_node::LocalNode;
 use crate::output::{OutputFormat, format_table};
 
 /// Exits with 0 if there is no error, 1 if there is one, and 2 if the status is unknown.

@@ -13,7 +13,7 @@ use http::{Request, StatusCode};
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::admin_socket_commands::LocalNode;
+use crate::local_node::LocalNode;
 use crate::output::{OutputFormat, format_table};
 
 pub(crate) fn export(args: &Arguments) -> ExitCode {

@@ -17,8 +17,8 @@ use editor::{Editor, PasswordReset};
 use http::{Request, StatusCode};
 use serde_json::json;
 
-use crate::backup_commands::split_operand;
-use crate::hash_password::read_password;
+use crate::backup_command::split_operand;
+use crate::hash_password_command::read_password;
 use crate::output::OutputFormat;
 
 pub(crate) fn run(args: &Arguments) -> ExitCode {

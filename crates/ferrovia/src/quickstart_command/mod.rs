@@ -223,7 +223,7 @@ mod tests {
     use testkit::temp_dir::TempDir;
 
     use super::*;
-    use crate::command::test_arguments;
+    use crate::dispatch::test_arguments;
 
     fn check_port(args: &[&str], expected: Result<Option<u16>, &str>) {
         let port = test_arguments("quickstart", args).and_then(|args| parse_port(&args));

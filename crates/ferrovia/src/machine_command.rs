@@ -10,7 +10,7 @@ use node::machine_drains::{MachineState, MachineStatus, abridge};
 use serde_json::{Value, json};
 use util::terminal::escape_line;
 
-use crate::admin_socket_commands::LocalNode;
+use crate::local_node::LocalNode;
 use crate::output::{OutputFormat, format_table};
 
 pub(crate) fn drain(args: &Arguments) -> ExitCode {

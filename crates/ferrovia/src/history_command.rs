@@ -11,8 +11,8 @@ use http::{Request, StatusCode};
 use serde_json::Value;
 use util::terminal::escape_line;
 
-use crate::admin_socket_commands::socket_path;
-use crate::backup_commands::split_operand;
+use crate::backup_command::split_operand;
+use crate::local_node::socket_path;
 use crate::output::{OutputFormat, format_table};
 
 pub(crate) fn list(args: &Arguments) -> ExitCode {
