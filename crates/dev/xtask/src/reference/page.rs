@@ -74,6 +74,8 @@ fn page_path(section: &str) -> String {
         ("http", None, _) => INDEX_PAGE.to_owned(),
         ("http", Some("middlewares"), Some(kind)) => format!("{MIDDLEWARES_PATH}/{kind}.md"),
         ("http", Some(objects), _) => format!("reference/{objects}.md"),
+        // Named after its key, the page would be mistaken for the written `address-lists.md`.
+        ("addressLists", ..) => "reference/address-list-options.md".to_owned(),
         (section, ..) => format!("reference/{section}.md"),
     }
 }
