@@ -3,13 +3,13 @@
 mod constraints;
 mod headers;
 mod model_context;
-mod rewritten_path;
+mod path_pattern;
 
 use std::fmt::Write;
 
 pub(crate) use self::constraints::{RequestConstraints, ValueConstraint};
 pub(crate) use self::headers::is_forwarded_header;
-use self::rewritten_path::map_path_matcher;
+use self::path_pattern::map_path_matcher;
 use crate::path_rewrite::PathRewrite;
 
 /// A condition on requests or connections.
@@ -149,7 +149,8 @@ impl Condition {
         self.approximate(false)
     }
 
-    /// Converts a condition on a rewritten path to a condition on the original path.
+    /// Converts a condition on a rewritten path to a condition on the original path. It is unknown
+    /// unless both the rewrite and the pattern have a form that `path_pattern.rs` lists.
     pub(crate) fn map_to_original_path(&self, rewrite: &PathRewrite) -> Self {
         match self {
             _ if *rewrite == PathRewrite::Same => self.clone(),

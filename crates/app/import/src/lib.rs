@@ -13,6 +13,7 @@
 //! - Words of HAProxy and Caddy that no reader consumed: `source_word.rs`
 //! - Bytes that are not UTF-8: `invalid_utf8.rs`
 //! - Conditions and steps to rules: `rule_flattening.rs`; `path_rewrite.rs` tracks rewritten paths
+//! - The conditions that are known after a rewrite: `condition/path_pattern.rs`
 //! - Whether an nginx server becomes routers or a service: `nginx/routers/subset.rs` decides;
 //!   `nginx/service/` writes the block and its bindings
 //! - Output: `writer/`, `report.rs`; `typed_config.rs` writes `config` types without their defaults
@@ -32,8 +33,7 @@ mod model;
 mod nginx;
 mod path_rewrite;
 mod redirect_regex;
-mod regex_strip_prefix;
-mod regex_strip_suffix;
+mod regex_parts;
 mod report;
 mod rule_flattening;
 mod rule_overlap_index;

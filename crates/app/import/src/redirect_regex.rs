@@ -3,7 +3,7 @@
 use go_compat::go_regex::GoRegex;
 
 use crate::middleware_steps::{MiddlewareSpec, MiddlewareStep};
-use crate::regex_strip_prefix::split_alternatives;
+use crate::regex_parts::split_alternatives;
 use crate::string_template::{
     CaptureGroup, MatchSubject, RequestVariable, StringTemplate, TemplatePart,
 };

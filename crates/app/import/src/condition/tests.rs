@@ -59,46 +59,82 @@ fn matcher_on_a_rewritten_path_is_converted_to_a_matcher_on_the_original_path() 
     );
     assert!(!path("/a").map_to_original_path(&PathRewrite::Unknown).is_translatable());
     let shortened = PathRewrite::Shortened("/".to_owned());
-    assert_eq!(path("/a").map_to_original_path(&shortened), path("/a"));
-    let not_itself = Condition::from_matcher("Path", "/a/").negate();
-    assert_eq!(path("/a/").map_to_original_path(&shortened), path("/a/").and(&not_itself));
     let expression = |text: &str| Condition::from_matcher("PathRegexp", text);
-    assert_eq!(expression("^/a").map_to_original_path(&shortened), expression("^/a.*/$"));
+    assert_eq!(path("/a").map_to_original_path(&shortened), expression("^/a(?s:.*)/$"));
     assert_eq!(expression("a$").map_to_original_path(&shortened), expression("a/$"));
+}
+
+#[test]
+fn regex_is_unknown_only_where_it_would_have_to_match_what_a_rewrite_wrote() {
+    let check = |regex: &str, rewrite: &PathRewrite, may_match: Option<&str>| {
+        let mapped = Condition::from_matcher("PathRegexp", regex).map_to_original_path(rewrite);
+        let widened = mapped.over_approximate().to_rule(RuleProtocol::Http);
+        assert_eq!((!mapped.is_translatable()).then_some(&*widened), may_match, "{regex}");
+    };
+    let stripped = PathRewrite::Swapped { from: "/api".to_owned(), to: String::new() };
+    let prefixed = PathRewrite::Swapped { from: String::new(), to: "/v1".to_owned() };
+    let suffixed = PathRewrite::Lengthened(".html".to_owned());
+    for rewrite in [&stripped, &prefixed, &suffixed] {
+        for regex in [r"(?i)\.php$", "^/(a|b)/", "(^|/)admin(/|$)", r"/\.git", "^/wiki/(.*)$"] {
+            check(regex, rewrite, None);
+        }
+        check(r"\badmin", rewrite, Some("PathPrefix(`/`)"));
+    }
+    check("^/v[0-9]+/", &stripped, None);
+    check("^/v[0-9]+/", &prefixed, Some("PathPrefix(`/`)"));
+    check("^/w[0-9]+/", &prefixed, None);
+    check("^/v[0-9]+/", &suffixed, Some("PathRegexp(`^/v`)"));
 }
 
 /// Whether a condition on paths is met.
 fn is_met(condition: &Condition, path: &str) -> bool {
     match condition {
         Condition::Always => true,
+        Condition::Never => false,
+        Condition::All(all) => all.iter().all(|it| is_met(it, path)),
         Condition::Any(all) => all.iter().any(|it| is_met(it, path)),
+        Condition::Is("Path", exact) => path == exact[0],
+        Condition::Is("PathPrefix", prefix) => path.starts_with(&prefix[0]),
         Condition::Is("PathRegexp", pattern) => {
             go_compat::go_regex::GoRegex::new(&pattern[0]).expect("an expression").is_match(path)
         }
-        _ => false,
+        other => panic!("{other:?} is no known condition on paths"),
     }
+}
+
+fn path_matcher() -> impl Strategy<Value = Condition> {
+    let regex = "(\\(\\?i\\))?\\^?(/|/|[abA]|[ab]|\\(a\\|b/\\)|\\[ab\\]|\\(\\^\\|/\\)a|\\.|\\(ab\\)\\*|\\(a\\|\\$\\)){1,5}(|||[*+?])(\\||||)[ab/]{0,2}\\$?";
+    let regex = regex.prop_filter("a regex", |it| go_compat::go_regex::GoRegex::new(it).is_ok());
+    prop_oneof![
+        1 => "/[ab/]{0,4}".prop_map(|it| Condition::from_matcher("Path", it)),
+        1 => "/[ab/]{0,4}".prop_map(|it| Condition::from_matcher("PathPrefix", it)),
+        4 => regex.prop_map(|it| Condition::from_matcher("PathRegexp", it)),
+    ]
 }
 
 proptest! {
     #[test]
-    fn converted_regex_matches_original_path_iff_regex_matches_after_prefix_rewrite(
-        expression in "\\^?(/|[ab]|\\(a\\|b/\\)|\\[ab\\]|\\(\\^\\|/\\)a|\\.|\\(ab\\)\\*){1,5}[*+?]?(\\||)[ab/]{0,2}\\$?",
-        from in "/[ab/]{0,4}",
-        to in "/[ab/]{0,4}",
-        rest in "[ab/]{0,4}",
+    fn mapped_matcher_never_contradicts_the_matcher_on_the_rewritten_path(
+        matcher in path_matcher(),
+        from in "(/[ab/]{0,2})?",
+        to in "(/[ab/]{0,3})?",
+        rest in "/[abA/]{0,3}",
+        suffix in "[ab/]{1,3}",
     ) {
-        let Ok(new) = go_compat::go_regex::GoRegex::new(&expression) else { return Ok(()) };
-        let view = PathRewrite::Swapped { from: from.clone(), to: to.clone() };
-        let seen = Condition::from_matcher("PathRegexp", expression.as_str()).map_to_original_path(&view);
-        if seen.is_translatable() {
-            let (old_path, new_path) = (format!("{from}{rest}"), format!("{to}{rest}"));
-            prop_assert_eq!(is_met(&seen, &old_path), new.is_match(&new_path), "{:?}", seen);
-        }
-        let view = PathRewrite::SwappedAnyCase { from: from.clone(), to: to.clone() };
-        let seen = Condition::from_matcher("PathRegexp", expression.as_str()).map_to_original_path(&view);
-        if seen.is_translatable() {
-            let (old_path, new_path) = (format!("{}{rest}", from.to_uppercase()), format!("{to}{rest}"));
-            prop_assert_eq!(is_met(&seen, &old_path), new.is_match(&new_path), "{:?}", seen);
+        let swapped = PathRewrite::Swapped { from: from.clone(), to: to.clone() };
+        let any_case = PathRewrite::SwappedAnyCase { from: from.clone(), to: to.clone() };
+        for (rewrite, old, new) in [
+            (swapped, format!("{from}{rest}"), format!("{to}{rest}")),
+            (any_case, format!("{}{rest}", from.to_uppercase()), format!("{to}{rest}")),
+            (PathRewrite::Shortened(suffix.clone()), format!("{rest}{suffix}"), rest.clone()),
+            (PathRewrite::Lengthened(suffix.clone()), rest.clone(), format!("{rest}{suffix}")),
+            (PathRewrite::Fixed(rest.clone()), "/".to_owned(), rest.clone()),
+        ] {
+            let mapped = matcher.map_to_original_path(&rewrite);
+            let bounds = [mapped.under_approximate(), mapped.over_approximate()];
+            let [must_match, may_match] = bounds.map(|it| is_met(&it, &old));
+            let is_right = if is_met(&matcher, &new) { may_match } else { !must_match };
+            prop_assert!(is_right, "{:?} became {:?} for {}", rewrite, mapped, old);
         }
     }
 }
@@ -122,21 +158,6 @@ fn matcher_on_a_path_with_appended_suffix_is_converted_to_match_the_original() {
         either.map_to_original_path(&folder),
         Condition::any([either, Condition::from_matcher("Path", "/a/")])
     );
-}
-
-proptest! {
-    #[test]
-    fn converted_regex_matches_original_path_iff_regex_matches_with_suffix_appended(
-        expression in "\\^?(/|[ab]|\\(a\\|b/\\)|\\[ab\\]|\\.|\\(ab\\)\\*|\\(a\\|\\$\\)){1,5}[*+?]?(\\||)[ab/]{0,2}\\$?",
-        path in "/[ab/]{0,4}",
-        end in "[ab]{1,3}",
-    ) {
-        let Ok(new) = go_compat::go_regex::GoRegex::new(&expression) else { return Ok(()) };
-        let seen = Condition::from_matcher("PathRegexp", expression.as_str()).map_to_original_path(&PathRewrite::Lengthened(end.clone()));
-        if seen.is_translatable() {
-            prop_assert_eq!(is_met(&seen, &path), new.is_match(&format!("{path}{end}")), "{:?}", seen);
-        }
-    }
 }
 
 #[test]

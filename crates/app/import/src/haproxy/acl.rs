@@ -19,7 +19,7 @@ use crate::haproxy::parse::Line;
 use crate::haproxy::rate_limits::RateTest;
 use crate::haproxy::sample::{SampleExpression, measures_load};
 use crate::invalid_utf8::has_invalid_bytes;
-use crate::regex_strip_prefix::{has_start_anchor, split_alternatives};
+use crate::regex_parts::{has_start_anchor, split_alternatives};
 use crate::source_files::SourceFiles;
 
 /// The context for translating conditions: a section's ACLs and the listen address.
