@@ -7,8 +7,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
 use config::dynamic::{
-    Middleware, Named, ServersLoadBalancer, ServersTransport, Service, TcpIpAllowList,
-    TcpMiddleware, TcpServersLoadBalancer, TcpServersTransport, TcpService, TlsOptions,
+    AccessRestriction, Middleware, Named, ServersLoadBalancer, ServersTransport, Service,
+    TcpIpAllowList, TcpMiddleware, TcpServersLoadBalancer, TcpServersTransport, TcpService,
+    TlsOptions,
 };
 use config::static_config::DnsResolverConfig;
 
@@ -345,6 +346,23 @@ impl ConfigModel {
             span: span.clone(),
         });
         name
+    }
+
+    /// Returns a test for the HTTP rules that admit only known clients.
+    pub(crate) fn guard_test(&self) -> impl Fn(&RoutingRule) -> bool {
+        let is_guard = |object: &&NamedObject| {
+            object.kind == ObjectKind::Middleware(RuleProtocol::Http)
+                && object.body.to_config::<Middleware>().access_restriction()
+                    == AccessRestriction::Known
+        };
+        let guards: HashSet<&str> =
+            self.objects.iter().filter(is_guard).map(|it| &*it.name).collect();
+        move |rule| {
+            // TLS options of a rule may require client certificates.
+            let has_tls_options = rule.tls.as_ref().is_some_and(|tls| tls.get("options").is_some());
+            let has_guard = rule.middlewares.iter().any(|name| guards.contains(name.as_str()));
+            rule.protocol == RuleProtocol::Http && (has_guard || has_tls_options)
+        }
     }
 
     /// Finds an HTTP service.

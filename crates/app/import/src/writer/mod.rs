@@ -171,7 +171,7 @@ impl<'a> DynamicFileWriter<'a> {
         let rules: Vec<&RoutingRule> = model.rules.iter().collect();
         let rule_strings: Vec<String> =
             rules.iter().map(|rule| rule.condition.to_rule(rule.protocol)).collect();
-        let priorities = priorities::assign_priorities(&rules, &rule_strings);
+        let priorities = priorities::assign_priorities(&rules, &rule_strings, model.guard_test());
         let router_names = assign_router_names(model, &rules);
         let mut of_sites: HashMap<&str, Vec<usize>> = HashMap::new();
         for (number, rule) in rules.iter().enumerate() {

@@ -6,7 +6,11 @@ use crate::rule_overlap_index::OverlapIndex;
 
 /// Returns the priority of each rule, or `None` where the default order by rule length is already
 /// correct. Overlapping rules get steps of ten, so that users can insert rules between them.
-pub(super) fn assign_priorities(rules: &[&RoutingRule], texts: &[String]) -> Vec<Option<i64>> {
+pub(super) fn assign_priorities(
+    rules: &[&RoutingRule],
+    texts: &[String],
+    is_guarded: impl Fn(&RoutingRule) -> bool,
+) -> Vec<Option<i64>> {
     let constraints: Vec<RequestConstraints<'_>> =
         rules.iter().map(|rule| rule.condition.constraints()).collect();
     let mut meetings = OverlapIndex::default();
@@ -30,7 +34,13 @@ pub(super) fn assign_priorities(rules: &[&RoutingRule], texts: &[String]) -> Vec
             let (one, other) =
                 (find_group_root(&mut groups, earlier), find_group_root(&mut groups, later));
             groups[one] = other;
-            is_in_order[later] &= texts[earlier].len() > texts[later].len();
+            // Without priorities, a narrower guarded router goes first although its rule is shorter.
+            // That would undo an exemption, such as HAProxy's `allow` before a `deny`.
+            let may_take_over = || {
+                is_guarded(rules[later])
+                    && !rules[earlier].condition.implies(&rules[later].condition)
+            };
+            is_in_order[later] &= texts[earlier].len() > texts[later].len() && !may_take_over();
             levels[earlier] = levels[earlier].max(levels[later] + 1);
         }
     }
@@ -76,7 +86,8 @@ mod tests {
         let rules: Vec<RoutingRule> = conditions.iter().map(rule).collect();
         let texts: Vec<String> =
             conditions.iter().map(|it| it.to_rule(RuleProtocol::Http)).collect();
-        assert_eq!(assign_priorities(&rules.iter().collect::<Vec<_>>(), &texts), expected);
+        let rules: Vec<&RoutingRule> = rules.iter().collect();
+        assert_eq!(assign_priorities(&rules, &texts, |_| false), expected);
     }
 
     #[test]
