@@ -86,18 +86,37 @@ pub(super) fn render_text(
     text
 }
 
-/// Returns whether the site will work, and the report's first line, which says so.
+/// Returns the verdict, and the report's first line. Only a comparison can show that a site works.
 pub(super) fn verdict(
+    translated: &ImportOutput,
+    verification: Option<&VerificationReport>,
+) -> (Verdict, String) {
+    let (verdict, cause) = find_verdict(translated, verification);
+    let is_compared = verification.is_some();
+    let sentence = match (verdict, is_compared) {
+        (Verdict::Broken, _) => format!("The site will not work as before: {cause}."),
+        (Verdict::Incomplete, true) => format!("The site will probably work: review {cause}."),
+        (Verdict::Works, true) if cause.is_empty() => "The site will work.".to_owned(),
+        (Verdict::Works, true) => format!("The site will work, with {cause}."),
+        (Verdict::Works, false) if cause.is_empty() => "To compare them, add --prove.".to_owned(),
+        (Verdict::Works | Verdict::Incomplete, false) => {
+            format!("Review {cause}, and add --prove.")
+        }
+    };
+    match is_compared {
+        true => (verdict, sentence),
+        false => (verdict, format!("The files were translated, and not compared. {sentence}")),
+    }
+}
+
+/// Returns the verdict with its cause, which is empty if nothing differs.
+fn find_verdict(
     translated: &ImportOutput,
     verification: Option<&VerificationReport>,
 ) -> (Verdict, String) {
     let report = &translated.import.report;
     let lines = |outcome| report.lines().filter(|line| line.outcome == outcome).count();
-    let broken =
-        |cause: &str| (Verdict::Broken, format!("The site will not work as before: {cause}."));
-    let incomplete = |cause: &str| {
-        (Verdict::Incomplete, format!("The site will probably work: review {cause}."))
-    };
+    let broken = |cause: &str| (Verdict::Broken, cause.to_owned());
     let differences = verification.map_or(0, |it| it.differences.len());
     if verification.is_some_and(VerificationReport::has_bypass) {
         return broken("it allows requests that were denied");
@@ -115,20 +134,16 @@ pub(super) fn verdict(
         _ if verification.is_some_and(VerificationReport::has_new_error) => {
             broken("some of the compared requests fail")
         }
-        _ if differences > 0 => incomplete(&pluralize(differences, "different response")),
+        _ if differences > 0 => (Verdict::Incomplete, pluralize(differences, "different response")),
         Verdict::Incomplete => {
-            incomplete(&pluralize(lines(LineOutcome::Missing), "unsupported line"))
+            (Verdict::Incomplete, pluralize(lines(LineOutcome::Missing), "unsupported line"))
         }
-        Verdict::Works => (
-            Verdict::Works,
-            match lines(LineOutcome::Close) {
-                0 => "The site will work.".to_owned(),
-                number => format!(
-                    "The site will work, with small differences in {}.",
-                    pluralize(number, "line")
-                ),
-            },
-        ),
+        Verdict::Works => match lines(LineOutcome::Close) {
+            0 => (Verdict::Works, String::new()),
+            number => {
+                (Verdict::Works, format!("small differences in {}", pluralize(number, "line")))
+            }
+        },
     }
 }
 

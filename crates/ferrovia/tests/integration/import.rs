@@ -108,22 +108,23 @@ fn json_flag_prints_the_report_as_json() {
 }
 
 #[test]
-fn report_starts_with_the_verdict() {
+fn report_without_a_comparison_says_so_before_its_verdict() {
     let check = |http: &str, code, verdict: &str, start: &str| {
         let folder = Folder::new("nginx.conf", &format!("http {{ {http} }}"));
         let (out, _) = folder.run(&["import", "nginx.conf"], code);
-        assert!(out.starts_with(start), "{out}");
+        let start = format!("The files were translated, and not compared. {start}");
+        assert!(out.starts_with(&start), "{out}");
         let (out, _) = folder.run(&["import", "nginx.conf", "--json"], code);
         assert_eq!(serde_json::from_str::<Value>(&out).expect("JSON")["verdict"], verdict);
     };
-    check("server { return 404; }", 0, "works", "The site will work.");
+    check("server { return 404; }", 0, "works", "To compare them, add --prove.\n");
     check(
         "server { listen 80 proxy_protocol; return 404; }",
         1,
         "works",
-        "The site will work, with small differences",
+        "Review small differences in 1 line, and add --prove.\n",
     );
-    check("server { limit_rate 1m; }", 1, "incomplete", "The site will probably work");
+    check("server { limit_rate 1m; }", 1, "incomplete", "Review 1 unsupported line");
     check(
         "server { auth_jwt a; }",
         1,
@@ -210,6 +211,18 @@ fn prove_flag_finds_no_response_difference_between_haproxy_and_its_import() {
     let report: Value = serde_json::from_str(&out).expect("JSON");
     assert!(report["proof"]["asked"].as_u64() > Some(4), "{out}");
     assert_eq!(report["proof"]["differences"], Value::Array(Vec::new()), "{out}");
+}
+
+#[test]
+fn report_says_that_the_site_will_work_after_a_comparison() {
+    if !can_prove("haproxy") {
+        return;
+    }
+    let text = "listen in\n mode http\n bind :80\n server a 10.20.0.1:8080\n";
+    let folder = Folder::new("haproxy.cfg", text);
+    let file = folder.path("haproxy.cfg").display().to_string();
+    let (out, _) = folder.run(&["import", &file, "--prove"], 0);
+    assert!(out.starts_with("The site will work.\n"), "{out}");
 }
 
 /// Returns the `proof` of a file that has a line that is not equivalent.
