@@ -146,6 +146,11 @@ pub fn import(
             "add a router for the requests that should be allowed",
         );
     }
+    for span in &model.uncertain_path_lines {
+        report
+            .mark_approximate(span, "paths with %3F return 403: Caddy may cut the new path there");
+        report.add_deny_status(span, 403);
+    }
     for span in &model.unsupported_host_rewrites {
         report.mark_denied(span, "the Host header for the upstream cannot be translated");
     }
@@ -156,6 +161,12 @@ pub fn import(
     if model.listeners.iter().any(|it| ["0.0.0.0:80", "0.0.0.0:443"].contains(&&*it.address)) {
         report.add_hint("ferrovia.socket, if you use it: write 0.0.0.0:PORT, or IPv6 clients reach the IPv4 sites");
     }
+    if has_guarded_path(&model) {
+        report.add_hint(
+            "protected paths: they also cover what an upstream may take for them, such as \
+             /;/admin and /index.php/admin for /admin",
+        );
+    }
     report.has_no_routers = model.rules.is_empty();
     files.borrow().invalid_lines().for_each(|span| report.mark_invalid_bytes(span));
     report.mark_comments(&files.borrow());
@@ -163,4 +174,11 @@ pub fn import(
         model.listeners.iter().map(|it| invalid_utf8::to_lossy(&it.address)).collect();
     let files = writer::generate_files(model, settings.main_file);
     Ok(ImportResult { format, report, files, listen_addresses })
+}
+
+/// Returns `true` if a router protects some paths. It also takes their other readings.
+fn has_guarded_path(model: &model::ConfigModel) -> bool {
+    let is_guarded = model.guard_test();
+    let path_matchers = ["Path", "PathPrefix", "PathRegexp"];
+    model.rules.iter().any(|rule| is_guarded(rule) && rule.condition.has_matcher(&path_matchers))
 }

@@ -51,6 +51,8 @@ pub(crate) struct ConfigModel {
     pub(crate) over_limit_lines: Vec<SourceSpan>,
     /// Lines that deny more requests than before, because their conditions cannot be evaluated.
     pub(crate) widened_denials: Vec<SourceSpan>,
+    /// Rewrites that deny a path with `%3F`, because a later condition may see only a part of it.
+    pub(crate) uncertain_path_lines: Vec<SourceSpan>,
     /// `allow` rules that exempt fewer requests than before from the denials after them.
     pub(crate) narrowed_allows: BTreeSet<SourceSpan>,
     /// Replacements of `Host` that cannot be translated. Their requests are denied.

@@ -11,12 +11,15 @@ pub(crate) enum QueryRewrite {
     Extended(Vec<String>),
     /// These parameters took the place of the client's.
     Set(Vec<String>),
+    /// The query is gone.
+    Removed,
 }
 
 impl QueryRewrite {
     pub(crate) fn changes(&self, parameter: &str) -> bool {
         match self {
             Self::Replaced => true,
+            Self::Removed => false,
             Self::Extended(names) | Self::Set(names) => names.iter().any(|name| name == parameter),
         }
     }

@@ -38,6 +38,9 @@ pub(crate) enum FlowEffect {
     Path(MiddlewareStep, PathRewrite),
     /// Rewrites the query for the following conditions.
     Query(QueryRewrite),
+    /// Denies the request if a following condition tests more than a prefix of its path, because
+    /// the source proxy may have cut the path short.
+    UncertainPathEnd,
     /// Runs nested items, then continues.
     Enter(Vec<FlowItem>),
     /// Skips this many of the following items.
@@ -105,6 +108,12 @@ impl FlowItem {
         Self { condition, effect, span: span.clone(), name: None, group: None }
     }
 
+    /// Returns an item that responds to the same requests with 403.
+    fn to_denial(&self) -> Self {
+        let effect = FlowEffect::Answer(vec![MiddlewareStep::respond(403, &self.span)]);
+        Self { effect, ..self.clone() }
+    }
+
     /// Returns `true` if the item or any nested item restricts access.
     pub(crate) fn contains_restriction(&self) -> bool {
         match &self.effect {
@@ -115,8 +124,12 @@ impl FlowItem {
 
     /// Returns `true` if the item or any nested item has one of these matchers.
     fn has_matcher(&self, names: &[&str]) -> bool {
-        self.condition.has_matcher(names)
-            || matches!(&self.effect, FlowEffect::Enter(inner) if inner.iter().any(|it| it.has_matcher(names)))
+        self.has_condition(&|condition| condition.has_matcher(names))
+    }
+
+    fn has_condition(&self, test: &dyn Fn(&Condition) -> bool) -> bool {
+        test(&self.condition)
+            || matches!(&self.effect, FlowEffect::Enter(inner) if inner.iter().any(|it| it.has_condition(test)))
     }
 
     /// Returns `true` if the item or any nested item changes the path or host.
@@ -304,6 +317,19 @@ impl RuleFlattener<'_> {
                 }
                 completed.branches.push((taken, NOOP_SERVICE.to_owned()));
             }
+            FlowEffect::UncertainPathEnd => {
+                if !rest.iter().any(|it| it.has_condition(&Condition::tests_path_end)) {
+                    return false;
+                }
+                model.uncertain_path_lines.push(item.span.clone());
+                return self.follow_branch(
+                    model,
+                    (seen, &item.to_denial()),
+                    rest,
+                    branch,
+                    completed,
+                );
+            }
             FlowEffect::Serve(service) => {
                 taken.span = item.span.clone();
                 completed.branches.push((taken, service.clone()));
@@ -367,7 +393,6 @@ fn split_by_certainty<'a>(
         return vec![(seen, Cow::Borrowed(item))];
     }
     let with = |effect| Cow::Owned(FlowItem { effect, ..item.clone() });
-    let refusal = || with(FlowEffect::Answer(vec![MiddlewareStep::respond(403, &item.span)]));
     let sure = (seen.under_approximate(), Cow::Borrowed(item));
     // Only plain steps may be omitted: anything else determines which upstream or file responds.
     match &item.effect {
@@ -385,6 +410,8 @@ fn split_by_certainty<'a>(
             }
         }
         FlowEffect::Query(_) => vec![(seen.over_approximate(), Cow::Borrowed(item))],
+        // After an unknown rewrite, the following conditions on the path fail closed themselves.
+        FlowEffect::UncertainPathEnd => vec![sure],
         // Requests that are not exempted pass all following items, unless those rewrite the path or
         // host.
         FlowEffect::Skip(count) if !rest.iter().take(*count).any(FlowItem::rewrites_target) => {
@@ -398,7 +425,7 @@ fn split_by_certainty<'a>(
         }
         _ => {
             model.widened_denials.push(item.span.clone());
-            vec![sure, (seen.over_approximate(), refusal())]
+            vec![sure, (seen.over_approximate(), Cow::Owned(item.to_denial()))]
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::caddy::captures::PathCaptures;
 use crate::caddy::directive_order::sort;
 use crate::caddy::matchers::{DirectiveMatcher, NamedMatchers};
 use crate::caddy::parse::Directive;
-use crate::caddy::rewrite::{query_effect, try_files_query_effects};
+use crate::caddy::rewrite::query_effect;
 use crate::caddy::route_grouping::Routes;
 use crate::caddy::subdirective_allowlist::{find_rejected_line, is_harmless};
 use crate::condition::Condition;
@@ -317,7 +317,7 @@ impl Reader<'_> {
             }
             "try_files" => {
                 line.lines().iter().for_each(|it| self.skip(it));
-                try_files_query_effects(&line.peek_arguments()).into_iter().flat_map(item).collect()
+                line.peek_arguments().into_iter().filter_map(query_effect).flat_map(item).collect()
             }
             name => {
                 self.report.mark_omitted(span, name);

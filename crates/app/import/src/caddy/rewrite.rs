@@ -11,7 +11,7 @@ use crate::middleware_steps::MiddlewareStep;
 use crate::path_rewrite::{PathRewrite, QueryRewrite};
 use crate::rule_flattening::{FlowEffect, FlowItem};
 use crate::source_files::SourceSpan;
-use crate::string_template::{RequestVariable, StringTemplate, TemplatePart};
+use crate::string_template::{RequestVariable, StringTemplate, TemplatePart, classify_rewrite};
 
 impl Reader<'_> {
     /// Strips a path prefix case-insensitively.
@@ -38,14 +38,42 @@ impl Reader<'_> {
         line: &Directive,
         captures: Option<&PathCaptures>,
     ) -> Option<FlowEffect> {
+        let item = |effect| FlowItem::new(Condition::Always, effect, &line.span);
         let path = self.translate_path_rewrite(line, captures);
+        let before = path.as_ref().and_then(|path| self.deny_uncertain_requests(line, path));
         let query = query_effect(line.peek(1)).filter(|_| line.name() == "rewrite");
-        match (path, query) {
-            (Some(path), Some(query)) => {
-                let item = |effect| FlowItem::new(Condition::Always, effect, &line.span);
-                Some(FlowEffect::Enter(vec![item(path), item(query)]))
+        if before.is_none() && (path.is_none() || query.is_none()) {
+            return path.or(query);
+        }
+        let items = before.into_iter().chain(path.map(item)).chain(query.map(item));
+        Some(FlowEffect::Enter(items.collect()))
+    }
+
+    /// Denies the requests for which Caddy does more than the translated `rewrite`.
+    fn deny_uncertain_requests(
+        &mut self,
+        line: &Directive,
+        rewrite: &FlowEffect,
+    ) -> Option<FlowItem> {
+        let FlowEffect::Path(_, view) = rewrite else { return None };
+        let span = &line.span;
+        match (line.name(), &line.peek_arguments()[..]) {
+            ("uri", ["replace", from, _]) => {
+                let reason = format!(
+                    "requests with {from:?} in their query return 403: Caddy also replaces it there"
+                );
+                self.report.mark_approximate(span, &reason);
+                self.report.add_deny_status(span, 403);
+                let in_query = format!(r"\?.*{}", escape_regex(from));
+                let denial = FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]);
+                Some(FlowItem::new(Condition::from_matcher("URIRegexp", in_query), denial, span))
             }
-            (path, query) => path.or(query),
+            // Caddy 2.6 decodes `%3F` in `{path}` and `{uri}`, and then cuts the path there.
+            ("rewrite", _) if matches!(view, PathRewrite::Swapped { .. }) => {
+                let has_question_mark = Condition::from_matcher("PathRegexp", r"\?");
+                Some(FlowItem::new(has_question_mark, FlowEffect::UncertainPathEnd, span))
+            }
+            _ => None,
         }
     }
 
@@ -56,10 +84,8 @@ impl Reader<'_> {
     ) -> Option<FlowEffect> {
         let span = &line.span;
         let (regex, replacement) = match (line.name(), &line.consume_arguments()[..]) {
-            // Caddy compares such a pattern with the encoded path, and middlewares do not.
-            ("uri", ["strip_prefix" | "strip_suffix" | "replace", pattern, ..])
-                if pattern.contains('%') =>
-            {
+            // Caddy compares such a prefix with the encoded path, or fills in its placeholders.
+            ("uri", ["strip_prefix", prefix]) if prefix.contains(['%', '{']) => {
                 return Some(self.deny_unsupported_rewrite(span));
             }
             ("uri", ["strip_prefix", prefix]) => {
@@ -72,10 +98,12 @@ impl Reader<'_> {
                     None => item.effect,
                 });
             }
-            ("uri", ["strip_suffix", suffix]) => {
+            ("uri", ["strip_suffix", suffix]) if is_path_text(suffix) => {
                 (format!("^(.*){}$", escape_regex(suffix)), "$1".to_owned())
             }
-            ("uri", ["replace", from, to]) => (escape_regex(from), to.replace('$', "$$")),
+            ("uri", ["replace", from, to]) if is_path_text(from) && !to.contains(['%', '{']) => {
+                (escape_regex(from), to.replace('$', "$$"))
+            }
             ("uri", ["path_regexp", from, to]) => ((*from).to_owned(), (*to).to_owned()),
             ("rewrite", [to]) => {
                 let to = &to.trim_end_matches("{?query}");
@@ -103,10 +131,12 @@ impl Reader<'_> {
             }
             _ => return Some(self.deny_unsupported_rewrite(span)),
         };
-        if go_compat::go_regex::GoRegex::new(&regex).is_err() {
+        if !is_known_rewrite(&regex, &replacement) {
             return Some(self.deny_unsupported_rewrite(span));
         }
-        let view = crate::string_template::classify_rewrite(&regex, &replacement);
+        // Later matchers see the new path decoded.
+        let decoded = util::percent::decode(replacement.as_bytes());
+        let view = classify_rewrite(&regex, &String::from_utf8_lossy(&decoded));
         Some(FlowEffect::Path(MiddlewareStep::replace_path(&regex, &replacement, span), view))
     }
 
@@ -116,6 +146,27 @@ impl Reader<'_> {
         self.report.mark_fail_closed(span, reason, "add a replacePathRegex middleware");
         FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)])
     }
+}
+
+/// Returns `true` for literal text of a path that clients send unescaped. Text with `=` or `&` is
+/// meant for the query.
+fn is_path_text(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || "/-._~!$'()*+,;:@".contains(c))
+}
+
+/// Returns `true` if `replacePathRegex` does what Caddy does. The middleware matches the encoded
+/// path and Caddy the decoded one, so the regex must name no character that is sent as an escape.
+/// Caddy decodes the escapes of the new path, which changes nothing only for a space and non-ASCII.
+fn is_known_rewrite(regex: &str, replacement: &str) -> bool {
+    let is_known_escape = |escape: &[u8]| {
+        util::percent::decode_escape(escape).is_some_and(|byte| byte == b' ' || !byte.is_ascii())
+    };
+    regex.chars().all(|c| c.is_ascii_graphic() && c != '%')
+        && go_compat::go_regex::GoRegex::new(regex).is_ok()
+        && !replacement.contains('#')
+        && replacement
+            .match_indices('%')
+            .all(|(at, _)| is_known_escape(&replacement.as_bytes()[at..]))
 }
 
 /// Returns what a target of `rewrite` or `try_files` does to the query, if it changes it.
@@ -128,25 +179,15 @@ pub(super) fn query_effect(target: &str) -> Option<FlowEffect> {
     }
     let names: Vec<String> =
         added.iter().map(|it| it.split('=').next().unwrap_or_default().to_owned()).collect();
-    let are_literal = !names.iter().any(|name| name.contains(['{', '}', '%', '+']));
+    // Any other name may be decoded or filled in, and `a={query}` may bring further parameters.
+    let is_literal = |c: char| c.is_ascii_alphanumeric() || "-._~[]".contains(c);
+    let are_literal = names.iter().all(|name| name.chars().all(is_literal))
+        && !added.iter().any(|it| it.contains("query}"));
     Some(FlowEffect::Query(match (are_literal, kept.is_empty()) {
         (true, false) => QueryRewrite::Extended(names),
         (true, true) => QueryRewrite::Set(names),
         (false, _) => QueryRewrite::Replaced,
     }))
-}
-
-/// Returns what the targets of `try_files` may do to the query.
-pub(super) fn try_files_query_effects(targets: &[&str]) -> Vec<FlowEffect> {
-    // Then a client can request each fallback directly, and keep its own parameters.
-    let tries_own_path = targets.first() == Some(&"{path}");
-    let effects = targets.iter().filter_map(|target| match query_effect(target)? {
-        FlowEffect::Query(QueryRewrite::Set(names)) if tries_own_path => {
-            Some(FlowEffect::Query(QueryRewrite::Extended(names)))
-        }
-        effect => Some(effect),
-    });
-    effects.collect()
 }
 
 /// Returns the regex and replacement that produce a new path. The regex matches every path, so that

@@ -89,7 +89,10 @@ fn changes_request(item: &FlowItem) -> bool {
         FlowEffect::Steps(steps) => steps.iter().any(changes),
         FlowEffect::Enter(inner) => inner.iter().any(changes_request),
         FlowEffect::Path(..) | FlowEffect::Query(_) => true,
-        FlowEffect::Answer(_) | FlowEffect::Serve(_) | FlowEffect::Skip(_) => false,
+        FlowEffect::Answer(_)
+        | FlowEffect::Serve(_)
+        | FlowEffect::Skip(_)
+        | FlowEffect::UncertainPathEnd => false,
     }
 }
 

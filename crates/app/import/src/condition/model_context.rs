@@ -1,6 +1,7 @@
-//! Conditions in the context of the model: after middleware steps, and in object names.
+//! Conditions in the context of the model: after middleware steps, in guarded rules, and in object
+//! names.
 
-use super::{Condition, UnknownCondition};
+use super::{Condition, UnknownCondition, escape_regex};
 use crate::middleware_steps::{HeaderState, MiddlewareStep, header_state_after};
 use crate::path_rewrite::QueryRewrite;
 
@@ -52,11 +53,41 @@ impl Condition {
             }
             // A parameter that the client did not send is still absent.
             Self::Is("Query" | "QueryRegexp", _)
-                if rewrites.iter().any(|it| matches!(it, QueryRewrite::Set(_))) =>
+                if rewrites
+                    .iter()
+                    .any(|it| matches!(it, QueryRewrite::Set(_) | QueryRewrite::Removed)) =>
             {
                 self.and(&Self::Unknown(UnknownCondition::Other))
             }
-            Self::Is("URIRegexp", _) => Self::Unknown(UnknownCondition::Other),
+            // Only HAProxy removes a query, and its reader rejects tests of a rewritten URL itself.
+            Self::Is("URIRegexp", _) if rewrites.iter().any(|it| *it != QueryRewrite::Removed) => {
+                Self::Unknown(UnknownCondition::Other)
+            }
+            other => other.clone(),
+        }
+    }
+
+    /// Writes literal paths as regexes. In a guarded rule, ``Path(`/api`)`` would also cover `/API`
+    /// and `/api/`, which the source proxy served.
+    pub(crate) fn with_regex_paths(&self) -> Self {
+        let regex = |text: String| Self::from_matcher("PathRegexp", text);
+        match self {
+            Self::All(inner) => Self::All(inner.iter().map(Self::with_regex_paths).collect()),
+            Self::Any(inner) => Self::Any(inner.iter().map(Self::with_regex_paths).collect()),
+            Self::Not(inner) => inner.with_regex_paths().negate(),
+            Self::Is("Path", path) => regex(format!("^{}$", escape_regex(&path[0]))),
+            Self::Is("PathPrefix", path) => regex(format!("^{}", escape_regex(&path[0]))),
+            other => other.clone(),
+        }
+    }
+
+    /// Does the same for negated paths only, which exclude their other spellings from any rule.
+    pub(crate) fn with_negated_regex_paths(&self) -> Self {
+        let each = |inner: &[Self]| inner.iter().map(Self::with_negated_regex_paths).collect();
+        match self {
+            Self::All(inner) => Self::All(each(inner)),
+            Self::Any(inner) => Self::Any(each(inner)),
+            Self::Not(_) => self.with_regex_paths(),
             other => other.clone(),
         }
     }

@@ -27,6 +27,23 @@ pub(super) fn map_path_matcher(matcher: &str, argument: &str, rewrite: &PathRewr
     }
 }
 
+impl Condition {
+    /// Returns `true` if the condition tests more of the path than a literal prefix.
+    pub(crate) fn tests_path_end(&self) -> bool {
+        match self {
+            Self::All(inner) | Self::Any(inner) => inner.iter().any(Self::tests_path_end),
+            Self::Not(inner) => inner.tests_path_end(),
+            Self::Is("PathRegexp", arguments) => {
+                let (flags, regex) = split_flags(&arguments[0]);
+                let pattern = PathPattern::parse(flags, regex).filter(|_| !regex.contains('|'));
+                !pattern.is_some_and(|it| it.is_anchored && it.tail == Tail::Anything)
+            }
+            Self::Is(matcher, _) => *matcher == "Path",
+            Self::Always | Self::Never | Self::Unknown(_) => false,
+        }
+    }
+}
+
 /// Maps each alternative of a regex. `^/(a|b)/` is known because `^/a/` and `^/b/` are.
 fn map_regex(flags: &str, regex: &str, rewrite: &PathRewrite, groups_left: usize) -> Condition {
     // A flag in the middle would also apply to the later alternatives.

@@ -8,8 +8,8 @@ use crate::directive_support::is_listed;
 use crate::haproxy::access_heuristics::is_protocol_detection;
 use crate::haproxy::acl_match_args::AclComparison;
 use crate::haproxy::acl_patterns::{
-    base_condition, decoded_path_condition, host_condition, ip_condition, list_element_regex,
-    path_condition, query_condition, query_regexp_condition, raw_host_condition,
+    PathState, base_condition, decoded_path_condition, host_condition, ip_condition,
+    list_element_regex, parameter_condition, path_condition, raw_host_condition,
 };
 use crate::haproxy::bind::BindAddress;
 use crate::haproxy::client_address::SrcAddress;
@@ -249,10 +249,13 @@ impl<'a> AclContext<'a> {
             None => None,
         };
         if !condition.as_ref().is_some_and(Condition::is_translatable) {
-            let case = if sample.is_decoded() && condition.is_some() {
-                " for paths with %2F or another reserved escape"
-            } else {
-                ""
+            // A condition that is partly known fails closed only for encoded requests.
+            let case = match (&condition, sample.name.as_str()) {
+                (None, _) => "",
+                _ if sample.is_decoded() => " for paths with %2F or another reserved escape",
+                (_, "url_param") => " with this pattern, for values with % or +",
+                (_, "path" | "pathq" | "url" | "base") => " with this pattern, for paths with %",
+                _ => "",
             };
             self.facts.first_unsupported.get_or_insert_with(|| format!("{first}{case}"));
             self.facts.has_unknown_restriction |= !is_protocol_detection(first);
@@ -274,6 +277,7 @@ impl<'a> AclContext<'a> {
         test: &AclComparison,
     ) -> Option<Condition> {
         let each = |make: &dyn Fn(&str) -> Option<Condition>| test.any_value(make);
+        let path_state = if self.rewrites_path { PathState::Rewritten } else { PathState::AsSent };
         let header = sample.argument.split(',').next().unwrap_or_default().to_lowercase();
         let is_replaced = is_forwarded_header(&header);
         if is_replaced && sample.name.starts_with("hdr") {
@@ -310,18 +314,8 @@ impl<'a> AclContext<'a> {
                     sample.argument.split_once(',').unwrap_or((&sample.argument, ""));
                 match occurrence.is_empty() {
                     // Ferrovia sets a single value for these.
-                    true if sample.is_full_header || is_replaced => named_value_condition(
-                        name,
-                        test,
-                        (Condition::header, Condition::header_regexp),
-                        &each,
-                    ),
-                    true if test.is_presence_test() => named_value_condition(
-                        name,
-                        test,
-                        (Condition::header, Condition::header_regexp),
-                        &each,
-                    ),
+                    true if sample.is_full_header || is_replaced => header_condition(name, test),
+                    true if test.is_presence_test() => header_condition(name, test),
                     true => each(&|value| {
                         let pattern = list_element_regex(&test.to_regex(value)?)?;
                         Some(Condition::header_regexp(name, &pattern))
@@ -374,22 +368,17 @@ impl<'a> AclContext<'a> {
                     _ => None,
                 }
             }
-            "url_param" => named_value_condition(
-                &sample.argument,
-                test,
-                (query_condition, query_regexp_condition),
-                &each,
-            ),
+            "url_param" => parameter_condition(&sample.argument, test),
             "path" if sample.is_decoded() => each(&|value| decoded_path_condition(value, test)),
-            "path" => each(&|value| path_condition(value, test)),
+            "path" => each(&|value| path_condition(value, test, path_state)),
             // These include the query, which does not affect a prefix without `?`.
             "url" | "pathq" => each(&|value| match test.method.as_str() {
-                "beg" if !value.contains('?') => path_condition(value, test),
+                "beg" if !value.contains('?') => path_condition(value, test, path_state),
                 _ if self.rewrites_path || sample.is_decoded() || value.contains("://") => None,
                 "dir" | "dom" => None,
                 _ => Some(Condition::from_matcher("URIRegexp", test.to_regex(value)?)),
             }),
-            "base" if !self.bind.is_tcp => each(&|value| base_condition(value, test)),
+            "base" if !self.bind.is_tcp => each(&|value| base_condition(value, test, path_state)),
             "method" if ["", "str"].contains(&test.method.as_str()) => {
                 each(&|value| Some(Condition::from_matcher("Method", value)))
             }
@@ -420,32 +409,22 @@ impl<'a> AclContext<'a> {
     }
 }
 
-type Each<'a> = dyn Fn(&dyn Fn(&str) -> Option<Condition>) -> Option<Condition> + 'a;
-
 /// Matches a cookie whose value starts with `value`. Commas also separate cookies.
 fn cookie_condition(name: &str, value: &str) -> Condition {
     let pattern = format!(r"(^|[;,])\s*{}\s*=\s*{value}", escape_regex(name));
     Condition::Is("HeaderRegexp", vec!["Cookie".to_owned(), pattern])
 }
 
-/// Matches a header or query parameter against the values.
-fn named_value_condition(
-    name: &str,
-    test: &AclComparison,
-    (exact, regexp): (Matcher, Matcher),
-    each: &Each<'_>,
-) -> Option<Condition> {
+/// Matches the whole value of a header against the patterns.
+fn header_condition(name: &str, test: &AclComparison) -> Option<Condition> {
     if test.is_presence_test() {
-        return Some(regexp(name, ".*"));
+        return Some(Condition::header_regexp(name, ".*"));
     }
-    each(&|value| match test.is_exact() {
-        true => Some(exact(name, value)),
-        false => Some(regexp(name, &test.to_regex(value)?)),
+    test.any_value(&|value| match test.is_exact() {
+        true => Some(Condition::header(name, value)),
+        false => Some(Condition::header_regexp(name, &test.to_regex(value)?)),
     })
 }
-
-/// Builds a condition from a name and a value or regex.
-type Matcher = fn(&str, &str) -> Condition;
 
 pub(super) const TRUST_HINT: &str =
     "add the load balancer to entryPoints.*.forwardedHeaders.trustedIPs";

@@ -1,11 +1,8 @@
 //! Converts ACL patterns to matchers for hosts, paths and list-valued headers.
 
-use std::sync::LazyLock;
-
-use regex::{Captures, Regex};
-
-use crate::condition::{Condition, UnknownCondition, escape_regex};
+use crate::condition::{Condition, escape_regex};
 use crate::haproxy::acl_match_args::AclComparison;
+use crate::haproxy::encoded_patterns::{RESERVED, TargetPart, decode_regex, unless_encoded};
 use crate::ip_allowlist::parse_ip_range;
 use crate::ip_family::covers_ipv4_mapped;
 
@@ -42,21 +39,57 @@ pub(super) fn host_condition(
     }
 }
 
-pub(super) fn path_condition(value: &str, test: &AclComparison) -> Option<Condition> {
-    if value.contains('%') {
-        let raw = test.to_regex(value)?;
-        // A pattern such as `%[0-9A-F]` looks for any escape, which rules may see decoded.
-        if ESCAPES.replace_all(&raw, "").contains('%') {
-            let is_decoded = Condition::from_matcher("PathRegexp", DECODED_CHARACTER);
-            let uncertain = is_decoded.and(&Condition::Unknown(UnknownCondition::Other));
-            let certain = Condition::from_matcher("PathRegexp", raw).and(&is_decoded.negate());
-            return Some(Condition::any([certain, uncertain]));
+/// Whether an earlier rule may have changed the path. `URIRegexp` sees only the client's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PathState {
+    AsSent,
+    Rewritten,
+}
+
+/// Converts a pattern for the raw path.
+pub(super) fn path_condition(
+    value: &str,
+    test: &AclComparison,
+    state: PathState,
+) -> Option<Condition> {
+    if !value.contains(['%', '\\']) {
+        return plain_path_condition(value, test);
+    }
+    let raw = test.to_regex(value)?;
+    match decode_regex(&raw, TargetPart::Path) {
+        Some(decoded) if decoded == raw => return plain_path_condition(value, test),
+        Some(decoded) => return Some(Condition::from_matcher("PathRegexp", decoded)),
+        None => {}
+    }
+    let mut is_encoded = Condition::from_matcher("URIRegexp", "^[^?]*%");
+    if state == PathState::AsSent {
+        if let Some(exact) = sent_path_condition(value, test) {
+            return Some(exact);
         }
-        let decoded = decode_escapes(&raw, |byte| RESERVED.contains(char::from(byte)));
-        if decoded != raw {
-            return Some(Condition::from_matcher("PathRegexp", decoded));
+        // What matches the path also matches the path with its query, unless it needs the end.
+        if !raw.contains('$') && !raw.contains(r"\z") {
+            is_encoded = is_encoded.and(&Condition::from_matcher("URIRegexp", &raw));
         }
     }
+    Some(unless_encoded(&Condition::from_matcher("PathRegexp", raw), &is_encoded))
+}
+
+/// Compares a literal with the path as the client sent it. Returns `None` for other patterns.
+fn sent_path_condition(value: &str, test: &AclComparison) -> Option<Condition> {
+    let (start, end) = match test.method.as_str() {
+        _ if value.contains('?') => return None,
+        "" | "str" => ("^", r"(\?|$)"),
+        "beg" => ("^", ""),
+        "end" => ("^[^?]*", r"(\?|$)"),
+        "sub" => ("^[^?]*", ""),
+        _ => return None,
+    };
+    let (flags, text) = (if test.ignores_case { "(?i)" } else { "" }, escape_regex(value));
+    Some(Condition::from_matcher("URIRegexp", format!("{flags}{start}{text}{end}")))
+}
+
+/// Converts a pattern that needs no decoding.
+fn plain_path_condition(value: &str, test: &AclComparison) -> Option<Condition> {
     if value.starts_with('/') && !test.ignores_case {
         match test.method.as_str() {
             "" | "str" => return Some(Condition::from_matcher("Path", value)),
@@ -67,56 +100,45 @@ pub(super) fn path_condition(value: &str, test: &AclComparison) -> Option<Condit
     test.to_regex(value).map(|pattern| Condition::from_matcher("PathRegexp", pattern))
 }
 
-/// Matches a query parameter with exactly this raw value.
-pub(super) fn query_condition(name: &str, value: &str) -> Condition {
-    let value = util::percent::decode_form_lossy(value).into_owned();
-    Condition::Is("Query", vec![name.to_owned(), value])
-}
-
-/// Matches a query parameter against a regex for its raw value.
-pub(super) fn query_regexp_condition(name: &str, pattern: &str) -> Condition {
-    let decoded = decode_escapes(&decode_pluses(pattern), |_| false);
-    Condition::Is("QueryRegexp", vec![name.to_owned(), decoded])
-}
-
-/// Makes a regex match a space wherever it matches a plus, which encodes a space in a query.
-fn decode_pluses(pattern: &str) -> String {
-    let decode = |found: &Captures<'_>| -> String {
-        let item = &found[0];
-        let Ok(regex) = Regex::new(item) else { return item.to_owned() };
-        match (item, regex.is_match("+"), regex.is_match(" ")) {
-            (r"\+", ..) => " ".to_owned(),
-            (_, true, false) => format!("(?:{item}| )"),
-            _ => item.to_owned(),
-        }
-    };
-    ESCAPES_AND_CLASSES.replace_all(pattern, decode).into_owned()
-}
-
-/// Converts a regex for raw text to one for the text that rules see, which `keeps` only some
-/// escapes. Those of unreserved characters stay too: a rule against `%2e` must not match every dot.
-fn decode_escapes(pattern: &str, keeps: fn(u8) -> bool) -> String {
-    let stays = |byte: u8| keeps(byte) || byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let literal = |c: char| match c.is_ascii_control() {
-        true => format!(r"\x{:02x}", u32::from(c)),
-        false => escape_regex(&c.to_string()),
-    };
-    let decode = |found: &Captures<'_>| -> String {
-        let bytes = util::percent::decode_except(found[0].as_bytes(), stays);
-        String::from_utf8_lossy(&bytes).chars().map(literal).collect()
-    };
-    ESCAPES.replace_all(pattern, decode).into_owned()
+/// Converts the patterns for the raw value of a query parameter.
+pub(super) fn parameter_condition(name: &str, test: &AclComparison) -> Option<Condition> {
+    // Rules decode names too. A comma starts further arguments, such as another delimiter.
+    if name.is_empty() || name.contains(['%', '+', ',']) {
+        return None;
+    }
+    let matcher = |kind, value: String| Condition::Is(kind, vec![name.to_owned(), value]);
+    if test.is_presence_test() {
+        return Some(matcher("QueryRegexp", ".*".to_owned()));
+    }
+    test.any_value(&|value| {
+        let raw = test.to_regex(value)?;
+        Some(match decode_regex(&raw, TargetPart::Parameter) {
+            Some(_) if test.is_exact() => {
+                matcher("Query", util::percent::decode_form_lossy(value).into_owned())
+            }
+            Some(decoded) => matcher("QueryRegexp", decoded),
+            None => {
+                let encoded_value = format!("[?&;]{}=[^&;]*[%+]", escape_regex(name));
+                let is_encoded = Condition::from_matcher("URIRegexp", encoded_value);
+                unless_encoded(&matcher("QueryRegexp", raw), &is_encoded)
+            }
+        })
+    })
 }
 
 /// Converts a pattern for `base`, the `Host` header followed by the path.
-pub(super) fn base_condition(value: &str, test: &AclComparison) -> Option<Condition> {
+pub(super) fn base_condition(
+    value: &str,
+    test: &AclComparison,
+    state: PathState,
+) -> Option<Condition> {
     ["", "str", "beg"].contains(&test.method.as_str()).then_some(())?;
     let authority =
         |test: &AclComparison, host| Some(Condition::header_regexp("Host", &test.to_regex(host)?));
     match value.find('/').map(|at| value.split_at(at)) {
         Some((host, path)) => {
             let exact = AclComparison { method: String::new(), ..test.copy() };
-            Some(authority(&exact, host)?.and(&path_condition(path, test)?))
+            Some(authority(&exact, host)?.and(&path_condition(path, test, state)?))
         }
         None if test.method == "beg" => authority(test, value),
         None => Some(Condition::Never),
@@ -129,15 +151,11 @@ pub(super) fn decoded_path_condition(value: &str, test: &AclComparison) -> Optio
     let is_reserved = |c: char| RESERVED.contains(c);
     let is_plain = !value.chars().skip(1).any(is_reserved);
     if is_plain && ["", "str", "beg"].contains(&test.method.as_str()) {
-        return path_condition(value, test);
+        return plain_path_condition(value, test);
     }
     if !["", "str", "beg", "end", "sub"].contains(&test.method.as_str()) {
         let is_encoded = Condition::from_matcher("PathRegexp", "%");
-        let uncertain = is_encoded.and(&Condition::Unknown(UnknownCondition::Other));
-        return Some(Condition::any([
-            path_condition(value, test)?.and(&is_encoded.negate()),
-            uncertain,
-        ]));
+        return Some(unless_encoded(&plain_path_condition(value, test)?, &is_encoded));
     }
     let is_anchored = !["end", "sub"].contains(&test.method.as_str());
     let mut text = String::new();
@@ -210,14 +228,3 @@ pub(super) fn raw_host_condition(value: &str, test: &AclComparison) -> Option<Co
         false => host_condition(value, test, "Host", "HostRegexp"),
     }
 }
-
-static ESCAPES: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("(%[0-9A-Fa-f]{2})+").expect("the regex is valid"));
-/// Matches the parts of a regex that can stand for a plus: a backslash escape or a character class.
-static ESCAPES_AND_CLASSES: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"\\.|\[\^?\]?(\[:\^?[a-z]+:\]|\\.|[^\]])*\]").expect("the regex is valid")
-});
-/// Matches a character that clients send as an escape, and rules see decoded.
-const DECODED_CHARACTER: &str = r"[^A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=%-]";
-/// The characters whose escapes rules see in a path.
-const RESERVED: &str = ":/?#[]@!$&'()*+,;=%";

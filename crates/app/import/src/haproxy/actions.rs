@@ -81,7 +81,7 @@ impl Reader<'_> {
             conditions.auth_condition = Condition::Never;
         }
         let condition = match keyword {
-            "monitor-uri" if line.peek(1).contains('?') => Condition::from_matcher(
+            "monitor-uri" if line.peek(1).contains(['?', '%']) => Condition::from_matcher(
                 "URIRegexp",
                 format!("^{}$", escape_regex(line.consume_word(1))),
             ),
@@ -370,12 +370,12 @@ impl Reader<'_> {
             "set-path" | "replace-path" | "set-pathq" | "set-uri" | "replace-uri"
             | "replace-pathq" => {
                 self.invalidate_path(conditions);
-                let Some((step, view)) = self.translate_path_rewrite(line, keyword, at) else {
+                let Some(rewrite) = self.translate_path_rewrite(line, keyword, at) else {
                     let reason = "returns 403 for all requests that it would rewrite: no middleware supports this rewrite";
                     self.report.mark_fail_closed(span, reason, UNKNOWN_CONDITION_HINT);
                     return Some(FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]));
                 };
-                FlowEffect::Path(step, view)
+                rewrite
             }
             "normalize-uri" => {
                 (self.scope.rewrites_path, conditions.rewrites_path) = (true, true);

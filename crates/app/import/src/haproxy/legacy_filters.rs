@@ -33,7 +33,7 @@ pub(super) fn filter_condition(text: &str, flags: &str) -> Option<Condition> {
         let target = target.trim_end_matches(".*");
         let is_path =
             (target.starts_with('/') || target.starts_with("(/") || target.starts_with(".*"))
-                && !target.contains([' ', '?', '$'])
+                && !target.contains([' ', '?', '$', '%'])
                 && !target.contains("[^");
         let pattern = format!("{flags}^{target}");
         let path = match target {

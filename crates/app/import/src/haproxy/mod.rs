@@ -18,6 +18,7 @@ mod bind_options;
 mod client_address;
 mod conditional_blocks;
 mod connection_samples;
+mod encoded_patterns;
 mod environment;
 mod error_pages;
 mod frontend;

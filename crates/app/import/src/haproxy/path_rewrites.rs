@@ -1,10 +1,12 @@
 //! Translates path rewrites such as `set-path` and `replace-path`.
 
+use crate::condition::Condition;
 use crate::haproxy::Reader;
 use crate::haproxy::parse::Line;
 use crate::haproxy::sample::SampleExpression;
 use crate::middleware_steps::MiddlewareStep;
-use crate::path_rewrite::PathRewrite;
+use crate::path_rewrite::{PathRewrite, QueryRewrite};
+use crate::rule_flattening::{FlowEffect, FlowItem};
 use crate::string_template::path_prefix_regex;
 
 impl Reader<'_> {
@@ -13,7 +15,7 @@ impl Reader<'_> {
         line: &Line,
         keyword: &str,
         at: usize,
-    ) -> Option<(MiddlewareStep, PathRewrite)> {
+    ) -> Option<FlowEffect> {
         let first = line.consume_word(at);
         let (regex, replacement) = match keyword {
             "replace-uri" | "replace-pathq" if !keeps_query(first, line.peek(at + 1)) => {
@@ -36,17 +38,36 @@ impl Reader<'_> {
             }
         };
         go_compat::go_regex::GoRegex::new(&regex).ok()?;
-        // The middleware would encode the start of a new query as part of the path.
-        if replacement.contains('?') {
+        if !is_known_rewrite(&regex, &replacement) {
             return None;
         }
-        let copies_query = first.starts_with("%[url") || first.starts_with("%[pathq");
-        if ["set-uri", "set-pathq"].contains(&keyword) && !copies_query {
-            self.report.mark_approximate(&line.span, "the client's query string is kept");
-        }
         let view = crate::string_template::classify_rewrite(&regex, &replacement);
-        Some((MiddlewareStep::replace_path(&regex, &replacement, &line.span), view))
+        let step = MiddlewareStep::replace_path(&regex, &replacement, &line.span);
+        let rewrite = FlowEffect::Path(step, view);
+        let copies_query = first.starts_with("%[url") || first.starts_with("%[pathq");
+        if copies_query || !["set-uri", "set-pathq"].contains(&keyword) {
+            return Some(rewrite);
+        }
+        self.report.mark_approximate(&line.span, "the client's query string is kept");
+        let item = |effect| FlowItem::new(Condition::Always, effect, &line.span);
+        Some(FlowEffect::Enter(vec![item(rewrite), item(FlowEffect::Query(QueryRewrite::Removed))]))
     }
+}
+
+/// Returns `false` if a rewrite has an escape, which rules and middlewares see in other forms than
+/// HAProxy, or starts a query, which the middleware would encode as part of the path.
+fn is_known_rewrite(regex: &str, replacement: &str) -> bool {
+    !regex.contains('%') && !replacement.contains(['%', '?'])
+}
+
+/// Returns `true` if a regex for the path and the query cannot match the `?` between them.
+fn stays_in_path(regex: &str) -> bool {
+    let is_listed = |c: char| c.is_ascii_alphanumeric() || "/_-()[]*+?".contains(c);
+    let rest = regex.trim_start_matches("(?i)").strip_prefix('^');
+    let mut classes = regex.split('[').skip(1).filter_map(|it| it.split(']').next());
+    !classes.any(|class| class.contains('?'))
+        && rest
+            .is_some_and(|rest| rest.replace(r"\.", "").replace(r"\d", "").chars().all(is_listed))
 }
 
 /// Returns `true` if a rewrite of path and query only swaps a literal prefix.
@@ -79,7 +100,9 @@ pub(super) fn translate_reqrep(line: &Line) -> Option<(MiddlewareStep, PathRewri
     }
     let flags = if line.consume_word(0) == "reqirep" { "(?i)" } else { "" };
     let (regex, to) = (format!("{flags}^{path}"), convert_backreferences(&shifted));
-    go_compat::go_regex::GoRegex::new(&regex).ok()?;
+    if go_compat::go_regex::GoRegex::new(&regex).is_err() || !is_known_rewrite(&regex, &to) {
+        return None;
+    }
     let view = crate::string_template::classify_rewrite(&regex, &to);
     Some((MiddlewareStep::replace_path(&regex, &to, &line.span), view))
 }
@@ -101,6 +124,9 @@ fn parse_substitution(text: &str) -> Option<(String, String)> {
     let regex = if flags.contains('i') { format!("(?i){regex}") } else { regex.to_owned() };
     // A comma inside the regex would have split it.
     if !flags.chars().all(|flag| "gi".contains(flag)) {
+        return None;
+    }
+    if sample.name != "path" && !stays_in_path(&regex) {
         return None;
     }
     match regex.strip_prefix('^') {

@@ -52,7 +52,7 @@ impl SampleExpression {
         self.converters.iter().all(|converter| {
             ["lower", "upper"].contains(&converter.as_str())
                 || drops_port(converter) && (self.is_host() || self.name.contains("sni"))
-                || self.name.starts_with("path") && split_call(converter).0 == "url_dec"
+                || self.name.starts_with("path") && is_path_decoder(converter)
         })
     }
 
@@ -101,6 +101,11 @@ impl SampleExpression {
         };
         Some(StringTemplate::from_variable(variable))
     }
+}
+
+/// `url_dec(1)` also turns a plus into a space, which rules do not do in a path.
+fn is_path_decoder(converter: &str) -> bool {
+    matches!(split_call(converter), ("url_dec", "" | "0"))
 }
 
 fn drops_port(converter: &str) -> bool {

@@ -169,9 +169,13 @@ impl<'a> DynamicFileWriter<'a> {
         https_redirects: &'a BTreeMap<usize, (usize, bool)>,
     ) -> Self {
         let rules: Vec<&RoutingRule> = model.rules.iter().collect();
-        let rule_strings: Vec<String> =
-            rules.iter().map(|rule| rule.condition.to_rule(rule.protocol)).collect();
-        let priorities = priorities::assign_priorities(&rules, &rule_strings, model.guard_test());
+        let is_guarded = model.guard_test();
+        let rule_string = |rule: &RoutingRule| match is_guarded(rule) {
+            true => rule.condition.with_regex_paths().to_rule(rule.protocol),
+            false => rule.condition.with_negated_regex_paths().to_rule(rule.protocol),
+        };
+        let rule_strings: Vec<String> = model.rules.iter().map(rule_string).collect();
+        let priorities = priorities::assign_priorities(&rules, &rule_strings, &is_guarded);
         let router_names = assign_router_names(model, &rules);
         let mut of_sites: HashMap<&str, Vec<usize>> = HashMap::new();
         for (number, rule) in rules.iter().enumerate() {

@@ -66,7 +66,7 @@ fn rule_after_a_stripped_prefix_sees_the_added_slash() {
     haproxy(
         "http-request set-path %[path,regsub(^/api,)]\n http-request deny if { path_beg /admin }",
     )
-    .mentions("PathPrefix(`/apiadmin`)");
+    .mentions("PathRegexp(`^/apiadmin`)");
     caddy("uri strip_prefix /api/\n reverse_proxy b:80").mentions("PathRegexp(`(?i)^/api/`)");
 }
 
@@ -96,15 +96,48 @@ fn haproxy_pattern_with_escapes_matches_the_decoded_request() {
         ("path_beg /a%20b", "PathRegexp(`^/a b`)"),
         ("path /caf%C3%A9", "PathRegexp(`^/café$`)"),
         ("path_sub %2f", "PathRegexp(`%2F`)"),
-        ("path_sub %2e", "PathRegexp(`%2E`)"),
+        ("path_sub -i %2e", "URIRegexp(`(?i)^[^?]*%2e`)"),
+        ("path_end %c0", r"URIRegexp(`^[^?]*%c0(\?|$)`)"),
         ("path_reg a%0d|%7C", r"PathRegexp(`a\x0d|\|`)"),
-        ("path_beg /a%2Fb", "PathPrefix(`/a%2Fb`)"),
+        ("path_beg /a%2Fb", "PathRegexp(`^/a%2Fb`)"),
         ("url_param(q) a+b%2Fc", "Query(`q`, `a b/c`)"),
         ("url_param(q) -m sub a+b%2B", r"QueryRegexp(`q`, `a b\+`)"),
-        ("url_param(q) -m reg a[+]b+[0-9]", "QueryRegexp(`q`, `a(?:[+]| )b+[0-9]`)"),
+        ("url_param(q) -m reg ^b+[^0-9]", "QueryRegexp(`q`, `^b+[^0-9]`)"),
     ] {
-        haproxy(&format!("http-request deny if {{ {acl} }}")).mentions(rule);
+        haproxy(&format!("http-request deny if {{ {acl} }}")).denies_nothing().mentions(rule);
     }
+    haproxy("monitor-uri /a%20b").mentions("URIRegexp(`^/a%20b$`)");
+}
+
+#[test]
+fn haproxy_pattern_without_a_known_form_fails_closed_for_encoded_requests() {
+    for acl in ["-m reg ^[^+]*$", "-m reg a[+]b", "-m sub %2e", "-m sub %", "%61"] {
+        haproxy(&format!("http-request deny if {{ url_param(q) {acl} }}"))
+            .is_closed_by(4)
+            .has(&["|| URIRegexp(`[?&;]q=[^&;]*[%+]`)", "service: b"]);
+    }
+    haproxy("http-request set-path /a%[path]\n http-request deny if { path_sub %2e }")
+        .is_closed_by(5)
+        .has(&["URIRegexp(`^[^?]*%`)", "service: b"]);
+}
+
+#[test]
+fn haproxy_rule_with_an_escape_or_a_query_that_has_no_equivalent_fails_closed() {
+    for rule in [
+        "http-request deny if { url_param(a%5B%5D) 1 }",
+        "http-request deny if { url_param(a,;) 1 }",
+        "http-request deny if { path,url_dec(1) -m sub a }",
+        r"http-request replace-path ^/a%20b/(.*) /\1",
+        "http-request set-pathq %[pathq,regsub(a,b,g)]",
+        "http-request set-uri %[url,regsub(^/a.*b,/)]",
+        r"reqdeny ^[^\ ]*\ /.*%00",
+    ] {
+        haproxy(rule).is_closed_by(4).lacks("service: b");
+    }
+    haproxy("http-request set-uri %[url,regsub(^/v[0-9]+/,/)]").denies_nothing();
+    haproxy("http-request set-pathq /a\n http-request deny unless { url_param(key) 1 }")
+        .is_closed_by(5)
+        .lacks("service: b");
 }
 
 #[test]
@@ -168,7 +201,8 @@ fn caddy_rewrite_that_can_select_another_root_is_reported() {
 #[test]
 fn haproxy_pattern_for_any_escape_fails_closed_on_decoded_paths() {
     haproxy("http-request deny if { path_reg %[0-9A-F]{2} }")
-        .mentions("[^A-Za-z0-9._~")
+        .is_closed_by(4)
+        .mentions("URIRegexp(`^[^?]*%`)")
         .mentions("service: b");
 }
 
@@ -214,8 +248,74 @@ fn later_of_two_caddy_roots_with_the_same_matcher_wins() {
 
 #[test]
 fn caddy_uri_pattern_with_an_escape_fails_closed() {
-    caddy("uri strip_prefix /a%20b\n reverse_proxy b:80").is_closed_by(2);
-    caddy("uri replace /a%20b /c\n reverse_proxy b:80").is_closed_by(2);
+    for rewrite in [
+        "uri strip_prefix /a%20b",
+        "uri replace /a%20b /c",
+        "uri replace \"a b\" c",
+        "uri replace admin=1 admin=0",
+        "uri path_regexp a%20b c",
+        "rewrite * /a%2Fb",
+        "rewrite * /a%3Fq=1",
+    ] {
+        caddy(&format!("{rewrite}\n reverse_proxy b:80")).is_closed_by(2).lacks("service: b");
+    }
+}
+
+#[test]
+fn caddy_matcher_sees_the_escapes_of_a_rewrite_decoded() {
+    caddy("rewrite * /a%20b\n respond \"/a b\" 403\n reverse_proxy b:80").lacks("service: b");
+}
+
+#[test]
+fn caddy_uri_replace_denies_the_queries_that_it_would_change() {
+    caddy("uri replace /old /new\n reverse_proxy b:80").line(2, LineOutcome::Close).has(&[
+        r"URIRegexp(`\?.*/old`)",
+        "[refused]",
+        "service: b",
+    ]);
+}
+
+#[test]
+fn caddy_rewrite_denies_an_escaped_question_mark_only_before_a_test_of_the_whole_path() {
+    let site = |path: &str| {
+        caddy(&format!("rewrite * /x{{uri}}\n respond {path} 403\n reverse_proxy b:80"))
+    };
+    for path in ["/x/secret", "/x/*.php"] {
+        site(path).line(2, LineOutcome::Close).has(&[r"PathRegexp(`\?`)", "service: b"]);
+    }
+    site("/x/secret/*").line(2, LineOutcome::Same).lacks(r"\?");
+}
+
+#[test]
+fn nginx_prefix_that_clients_escape_is_replaced_by_the_nginx_service() {
+    let site = |prefix: &str| {
+        let location = format!("location \"{prefix}\" {{ proxy_pass http://b/new/; }}");
+        translated("/nginx.conf", &format!("http {{ server {{ {location} }} }}\n"))
+    };
+    site("/a b/").lacks("replacePathRegex");
+    site("/a%b/").lacks("replacePathRegex");
+    site("/a+b/").mentions("replacePathRegex");
+}
+
+#[test]
+fn exemption_keeps_its_place_before_a_narrower_denial() {
+    haproxy("http-request allow if { path_beg /a /a-much-longer-path /another-one }\n http-request deny if { path_beg /a/x /a/y }")
+        .has(&["priority: 30\n      service: b", "priority: 20", "[refused]"]);
+}
+
+#[test]
+fn guarded_and_negated_paths_keep_their_exact_spelling() {
+    haproxy("http-request deny if { path /api }").mentions("PathRegexp(`^/api$`)");
+    haproxy("use_backend b if !{ path_beg /api }").mentions("!PathRegexp(`^/api`)");
+    haproxy("use_backend b if { path_beg /api }").mentions("PathPrefix(`/api`)");
+}
+
+#[test]
+fn report_says_that_a_protected_path_covers_its_other_spellings() {
+    let has_hint =
+        |rule: &str| haproxy(rule).import.report.hints.concat().contains("protected paths");
+    assert!(has_hint("http-request deny if { path_beg /admin }"));
+    assert!(!has_hint("http-request deny if METH_POST"));
 }
 
 #[test]
@@ -237,9 +337,13 @@ fn caddy_guard_on_a_rewritten_query_fails_closed() {
         site(rewrite, "query q=1").is_closed_by(4).has(&["Query(`q`, `1`)", "service: b"]);
         site(rewrite, "not query q=1").is_closed_by(4).lacks("service: b");
     }
-    caddy("try_files {path} /x?p=1\n @a query q=1\n respond @a 403\n root * /srv\n file_server")
-        .denies_nothing()
-        .mentions("Query(`q`, `1`)");
+    let files = |test: &str| {
+        caddy(&format!(
+            "try_files {{path}} /x?p=1\n @a {test}\n respond @a 403\n root * /srv\n file_server"
+        ))
+    };
+    files("query q=1").is_closed_by(4).has(&["Query(`q`, `1`)", "root: /srv"]);
+    files("not query q=1").is_closed_by(4).lacks("root: /srv");
     site("rewrite /old /x?q=1", "query q=1").is_closed_by(4).mentions("service: b");
     for rewrite in ["rewrite * /x", "rewrite * /x?{query}", "rewrite * /x?{query}&p={path}"] {
         site(rewrite, "query q=1").denies_nothing().has(&["Query(`q`, `1`)", "service: b"]);

@@ -43,7 +43,7 @@ fn deny_with_an_unknown_acl_fails_closed() {
         " http-request deny if { path_beg /admin } !{ lua.is_admin }\n default_backend shop\n",
     )
     .is_closed_by(5)
-    .has(&["PathPrefix(`/admin`)", "middlewares: [refused]"]);
+    .has(&["PathRegexp(`^/admin`)", "middlewares: [refused]"]);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn use_backend_with_an_unknown_acl_fails_closed() {
           default_backend shop\n",
     )
     .has(&[
-        "PathPrefix(`/a`)\n",
+        "PathRegexp(`^/a`)\n",
         "middlewares: [refused]",
         "PathPrefix(`/b`)\n",
         "service: blog",
@@ -88,7 +88,7 @@ fn http_request_auth_returns_401_if_its_condition_matches_even_valid_credentials
         let translation = Translation::of("/h.cfg", &[("/h.cfg", &text)]);
         translation.expect("a translation").has(lines);
     };
-    let staff = "PathPrefix(`/staff`)\n";
+    let staff = "PathRegexp(`^/staff`)\n";
     check("unless { http_auth(all) }", &["middlewares: [password]", "ann:"]);
     check("if { path_beg /staff }", &[staff, "middlewares: [answer-401]", "status: 401"]);
     check(
@@ -110,7 +110,7 @@ fn acls_see_headers_set_by_earlier_rules() {
     };
     check("http-request set-header X-User ann", &["[refused]"], "service: shop");
     check("http-request set-header X-User root", &["service: shop"], "refused");
-    check("http-request del-header X-User if { path_beg /a }", &["(`/a`)", "[refused]"], "zzz");
+    check("http-request del-header X-User if { path_beg /a }", &["(`^/a`)", "[refused]"], "zzz");
     check("http-request set-header X-User %[src]", &["[refused]"], "service: shop");
 }
 
@@ -164,7 +164,7 @@ fn tcp_request_accept_does_not_skip_http_request_deny() {
     translated(
         " tcp-request content accept if HTTP\n http-request deny if { path_beg /admin }\n default_backend shop\n",
     )
-    .has(&["PathPrefix(`/admin`)", "middlewares: [refused]", "service: shop"]);
+    .has(&["PathRegexp(`^/admin`)", "middlewares: [refused]", "service: shop"]);
 }
 
 #[test]
@@ -522,7 +522,7 @@ fn hdr_cnt_limits_fail_closed_only_if_they_control_access() {
     translated(
         " http-request deny if !{ hdr_cnt(a) gt 1 } { path_beg /staff }\n default_backend shop\n",
     )
-    .has(&["PathPrefix(`/staff`)", "middlewares: [refused]"]);
+    .has(&["PathRegexp(`^/staff`)", "middlewares: [refused]"]);
     // Whether there is one at all may be a protection.
     translated(" http-request deny if { req.cook_cnt(a) eq 0 }\n default_backend shop\n")
         .is_closed_by(5);
@@ -736,7 +736,7 @@ fn host_rewrite_with_an_unknown_acl_fails_closed() {
         "{set} use_backend blog if {{ hdr(host) a.org }}\n default_backend shop\n"
     ))
     .is_closed_by(5)
-    .has(&["PathPrefix(`/x`)\n", "middlewares: [refused]", "service: shop"]);
+    .has(&["PathRegexp(`^/x`)\n", "middlewares: [refused]", "service: shop"]);
 }
 
 #[test]

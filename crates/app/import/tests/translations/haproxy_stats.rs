@@ -13,7 +13,7 @@ fn translated(listen: &str) -> Translation {
 fn stats_page_without_auth_becomes_a_dashboard_with_a_generated_password() {
     let found = translated(" bind :8404\n stats enable\n stats uri /stats\n");
     found.line(5, LineOutcome::Close).line(6, LineOutcome::Close).has(&[
-        "PathPrefix(`/stats`)",
+        "PathRegexp(`^/stats`)",
         "middlewares: [dashboard-password]",
         "service: api@internal",
         "users: [\"admin:$2y$10$unguessable\"]",

@@ -199,7 +199,7 @@ fn caddy_rules_with_invalid_bytes_fail_closed() {
 fn caddy_site_path_with_invalid_bytes_fails_closed() {
     let text = format!(":80/müller/* {{\nrespond 401\n}}\n{}", caddy(""));
     let result = import(&[("/Caddyfile", &text)]);
-    result.is_closed_by(1).reports_bytes("/Caddyfile", 1).mentions("PathPrefix(`/m`)");
+    result.is_closed_by(1).reports_bytes("/Caddyfile", 1).mentions("PathRegexp(`^/m`)");
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn custom_locations_are_translated_as_in_normal_mode() {
     let own =
         " location /admin { deny all; }\n location ~ \\.env$ { return 404; }\n add_header X-A b;";
     translated(&[host("a.example.org", "app", "", own)], &[])
-        .has(&["PathRegexp(`\\.env$`)", "not-found", "PathPrefix(`/admin`)", "refused"])
+        .has(&["PathRegexp(`\\.env$`)", "not-found", "PathRegexp(`^/admin`)", "refused"])
         .has(&["matchDecodedPath: true"]);
 }
 

@@ -188,7 +188,7 @@ fn http_rules_apply_with_mode_inherited_from_named_defaults() {
                 listen in from web\n bind :80\n http-request deny if { path_beg /admin }\n server a a:80\n";
     Translation::of("/h.cfg", &[("/h.cfg", text)])
         .expect("a translation")
-        .has(&["PathPrefix(`/admin`)", "status: 403"]);
+        .has(&["PathRegexp(`^/admin`)", "status: 403"]);
 }
 
 #[test]
@@ -198,8 +198,8 @@ fn only_the_active_branch_of_a_conditional_block_is_imported() {
          .elif 1\n http-request deny if { path_beg /a }\n .else\n http-request deny if { path_beg /b }\n .endif",
     )
     .line(5, LineOutcome::Unneeded)
-    .has(&["PathPrefix(`/a`)", "status: 403"])
-    .lacks("PathPrefix(`/b`)");
+    .has(&["PathRegexp(`^/a`)", "status: 403"])
+    .lacks("PathRegexp(`^/b`)");
     let refused = |text: &str, expected| check_refused("/h.cfg", &[("/h.cfg", text)], expected);
     refused("global\n.if other(QUIC)\n.endif\n", "/h.cfg:2:1: failed to evaluate");
     refused("global\n.if 0\n", "/h.cfg:2:1: .if without a matching .endif");
@@ -219,8 +219,8 @@ fn caddy_snippet_argument_range_expands_to_separate_tokens() {
     let text = "(closed) {\n @closed path {args[1:]}\n respond @closed {args[0]}\n}\n\
                 http://a.org {\n import closed 403 /1* /2*\n reverse_proxy b:80\n}\n";
     Translation::of("/Caddyfile", &[("/Caddyfile", text)]).expect("a translation").has(&[
-        "PathPrefix(`/1`)",
-        "PathPrefix(`/2`)",
+        "PathRegexp(`^/1`)",
+        "PathRegexp(`^/2`)",
         "status: 403",
     ]);
 }

@@ -18,7 +18,8 @@ fn with_global(global: &str, lines: &str) -> Translation {
 #[test]
 fn setenv_applies_to_later_lines() {
     let deny = ".if defined(A)\n http-request deny if { path \"${A[*]}\" }\n.endif";
-    with_global("setenv A '/a /b'\n presetenv A /c", deny).mentions("Path(`/a`) || Path(`/b`)");
+    with_global("setenv A '/a /b'\n presetenv A /c", deny)
+        .mentions("PathRegexp(`^/a$`) || PathRegexp(`^/b$`)");
     with_global("setenv A /a\n unsetenv A", deny).lacks("403");
     let deny = "http-request deny unless { env(A) -m bool }";
     with_global("setenv A 1", deny).lacks("403");
@@ -139,8 +140,8 @@ fn caddy_header_up_x_real_ip_is_emitted_only_if_trusted_proxies_are_set() {
 #[test]
 fn stats_uri_with_a_query_does_not_capture_its_whole_path_prefix() {
     haproxy("stats uri /admin?stats")
-        .mentions("PathPrefix(`/admin/dashboard/`)")
-        .lacks("PathPrefix(`/admin`)");
+        .mentions("PathRegexp(`^/admin/dashboard/`)")
+        .lacks("PathRegexp(`^/admin`)");
 }
 
 #[test]

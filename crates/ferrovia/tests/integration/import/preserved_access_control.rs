@@ -303,3 +303,49 @@ fn path_info_cannot_bypass_a_script_denial_with_imported_caddy_try_files() {
     assert_eq!(["/other.php", "/other.php/a.png"].map(|path| site.get(path).status), [403; 2]);
     assert_eq!(["/blog", "/index.php/blog"].map(|path| site.get(path).body), ["index.php"; 2]);
 }
+
+#[test]
+fn imported_haproxy_rules_hold_for_escapes_and_pluses() {
+    let text = "listen in\n mode http\n bind 127.0.0.1:PORT
+        http-request deny if { path_sub -i %2e }
+        http-request deny if { path /q } !{ url_param(q) -m reg ^[^+]*$ }
+        server a APP\n";
+    let site = Site::start("haproxy.cfg", text, 1);
+    let statuses = |targets: [&str; 3]| targets.map(|target| site.get(target).status);
+    assert_eq!(statuses(["/a%2Eb", "/q?q=a+b", "/q"]), [403; 3]);
+    assert_eq!(statuses(["/a.b%20c?d=%2e", "/q?q=ab", "/q?q=ab&r=a+b"]), [200; 3]);
+}
+
+#[test]
+fn imported_haproxy_exemption_is_not_taken_over_by_a_narrower_denial() {
+    let text = "listen in\n mode http\n bind 127.0.0.1:PORT
+        http-request allow if { path_beg /open /a-much-longer-path /another-one }
+        http-request deny if { path_beg /open/x /open/y }
+        server a APP\n";
+    assert_eq!(Site::start("haproxy.cfg", text, 0).get("/open/x").status, 200);
+}
+
+#[test]
+fn imported_guards_leave_other_pages_public() {
+    let text = "listen in\n mode http\n bind 127.0.0.1:PORT
+        http-request deny if { path /api /app/index.php } or { path_beg /admin }
+        server a APP\n";
+    let site = Site::start("haproxy.cfg", text, 0);
+    let statuses = |targets: [&str; 3]| targets.map(|target| site.get(target).status);
+    assert_eq!(statuses(["/api", "/admin/x", "/;/admin"]), [403; 3]);
+    assert_eq!(statuses(["/api/", "/Admin", "/app/"]), [200; 3]);
+}
+
+#[test]
+fn imported_caddy_rewrites_deny_what_they_cannot_rewrite() {
+    let text = "http://:PORT {\n bind 127.0.0.1\n rewrite * /x{uri}
+        respond /x/secret 403\n reverse_proxy APP\n}\n";
+    let site = Site::start("Caddyfile", text, 1);
+    let statuses = ["/secret", "/secret%3Fa", "/open?a=%3F"].map(|it| site.get(it).status);
+    assert_eq!(statuses, [403, 403, 200]);
+
+    let text = "http://:PORT {\n bind 127.0.0.1\n uri replace /old /new\n reverse_proxy APP\n}\n";
+    let site = Site::start("Caddyfile", text, 1);
+    assert_eq!(site.get("/a?next=/old").status, 403);
+    assert!(site.get("/old/a?next=/b").body.contains("/new/a"));
+}

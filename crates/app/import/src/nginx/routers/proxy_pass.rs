@@ -32,7 +32,11 @@ impl<'a> ProxyPass<'a> {
         let url =
             substitute_constants(written.strip_suffix("$request_uri").unwrap_or(written), scope)?;
         let (address, path) = UpstreamAddress::parse(&url)?;
+        // `replacePathRegex` matches the encoded path, and a location the decoded one.
+        let is_sent_unescaped =
+            |c: char| c.is_ascii_alphanumeric() || "/-._~!&'()*+,;=:@".contains(c);
         let replaces_prefix = !written.contains(['$', '?', '%'])
+            && prefix.chars().all(is_sent_unescaped)
             && !modifier.starts_with('~')
             && (path == prefix || path.ends_with('/') && prefix.ends_with('/'));
         let prefix_rewrite = match path {
