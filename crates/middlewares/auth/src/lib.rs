@@ -10,6 +10,7 @@
 //!   `crates/app/node/src/session_revocations.rs`
 //! - Tokens: `jwt.rs`, `jwks_verifier.rs`, `claims.rs`
 //! - OpenID Connect and LDAP clients: `openid/`, `ldap/`
+//! - Password hashes: `passwords/`
 //! - Request signatures: `message_signature.rs`, `hmac_signature.rs`
 
 mod aead;
@@ -28,6 +29,7 @@ pub mod ldap;
 mod login_state;
 pub mod message_signature;
 pub mod openid;
+pub mod passwords;
 mod refresh_dedup;
 mod required_session_data;
 pub mod revocations;

@@ -4,6 +4,7 @@ use std::collections::{HashSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use auth::passwords::{CredentialCache, CredentialMac, PasswordHash, encoded_sha1};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use exchange::{
@@ -15,8 +16,6 @@ use telemetry::AccessRecord;
 use super::error_responses::unauthorized;
 use super::secret_refs;
 use super::token_source::TokenSource;
-use crate::basic_auth::credential_cache::{CredentialCache, CredentialMac};
-use crate::basic_auth::password::{PasswordHash, encoded_sha1};
 use crate::basic_auth::{BasicCredentials, overload_response};
 use crate::shared::cpu_work_limit::{BlockingPool, CPU_POOL};
 use crate::shared::fair_semaphore::Requester;
@@ -94,7 +93,8 @@ impl ApiKey {
         requester: Requester,
         key: BasicCredentials,
     ) -> Result<(), Response> {
-        let (mac, key) = (self.keys.cache.compute_mac(&key), Arc::new(key.password));
+        let (mac, key) =
+            (self.keys.cache.compute_mac(&key.user, &key.password), Arc::new(key.password));
         let mut index = 0;
         loop {
             let (keys, key) = (Arc::clone(&self.keys), Arc::clone(&key));
@@ -123,7 +123,7 @@ impl KeyTable {
         if self.slow_hashes.is_empty() {
             return Some(false);
         }
-        self.cache.get(self.cache.compute_mac(key))
+        self.cache.get(self.cache.compute_mac(&key.user, &key.password))
     }
 
     /// Computes the next slow hash of a key that has failed those before `index`. Returns the
@@ -290,10 +290,7 @@ mod tests {
             cache: CredentialCache::new(hashes.len()).expect("randomness"),
             scans: Mutex::default(),
         };
-        let first_turn = |key: &[u8]| {
-            let credentials = BasicCredentials { user: String::new(), password: key.to_vec() };
-            keys.try_slow_hash(0, key, keys.cache.compute_mac(&credentials))
-        };
+        let first_turn = |key: &[u8]| keys.try_slow_hash(0, key, keys.cache.compute_mac("", key));
         let expected =
             [ControlFlow::Continue(1), ControlFlow::Continue(2), ControlFlow::Break(true)];
         assert_eq!([(); 3].map(|()| first_turn(b"c")), expected);

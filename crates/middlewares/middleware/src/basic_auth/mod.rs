@@ -4,13 +4,10 @@
 //! valid and invalid credentials are cached. When too many hashes are queued, the site that holds
 //! most of the queue gets 503 with `Retry-After`, while cached credentials are unaffected.
 
-pub(crate) mod credential_cache;
-mod md5_crypt;
-pub(crate) mod password;
-
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use auth::passwords::{CredentialCache, PasswordHash};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use exchange::header_names::{parse_name, parse_value};
@@ -23,8 +20,6 @@ use http::header::{
     AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
 };
 
-use self::credential_cache::CredentialCache;
-use self::password::PasswordHash;
 use crate::shared::cpu_work_limit::{BlockingPool, CPU_POOL};
 use crate::shared::fair_semaphore::Requester;
 use crate::shared::htpasswd::{self, UserSources, UsersFileFormat};
@@ -138,7 +133,9 @@ impl UserTable {
     fn verify_fast(&self, credentials: &BasicCredentials) -> Option<Verdict> {
         let is_right = match self.users.get(&credentials.user).unwrap_or(&self.dummy_hash).is_slow()
         {
-            true => self.cache.get(self.cache.compute_mac(credentials))?,
+            true => {
+                self.cache.get(self.cache.compute_mac(&credentials.user, &credentials.password))?
+            }
             false => self.matches_hash(credentials),
         };
         Some(Verdict::from_match(is_right))
@@ -146,7 +143,7 @@ impl UserTable {
 
     /// Computes a slow hash and caches the result.
     fn verify_slow(&self, credentials: &BasicCredentials) -> Verdict {
-        let mac = self.cache.compute_mac(credentials);
+        let mac = self.cache.compute_mac(&credentials.user, &credentials.password);
         // Another request may have verified the same credentials while this one was queued.
         Verdict::from_match(self.cache.get(mac).unwrap_or_else(|| {
             let is_right = self.matches_hash(credentials);

@@ -4,13 +4,11 @@ use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
 use util::SetAssociativeTable;
 
-use super::BasicCredentials;
-
 /// Bounded sets of the HMACs of valid and of invalid credentials.
 ///
 /// The HMAC key is a per-process secret, so neither memory dumps nor timing reveal passwords. The
 /// sets start empty whenever the user list changes.
-pub(crate) struct CredentialCache {
+pub struct CredentialCache {
     key: hmac::Key,
     /// Enough tables for all configured users. An evicted entry costs one more password hash.
     valid: Box<[MacTable]>,
@@ -20,7 +18,7 @@ pub(crate) struct CredentialCache {
 
 /// The HMAC of credentials under the key of one cache.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct CredentialMac([u8; 32]);
+pub struct CredentialMac([u8; 32]);
 
 type MacTable = SetAssociativeTable<CredentialMac, SET_COUNT, WAYS>;
 
@@ -31,7 +29,7 @@ const WAYS: usize = 64;
 const USERS_PER_TABLE: usize = SET_COUNT * WAYS / 4;
 
 impl CredentialCache {
-    pub(crate) fn new(user_count: usize) -> Result<Self, String> {
+    pub fn new(user_count: usize) -> Result<Self, String> {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).map_err(|_| {
             "basicAuth: failed to generate a key for the credential cache".to_owned()
         })?;
@@ -40,25 +38,25 @@ impl CredentialCache {
         Ok(Self { key, valid, invalid: MacTable::default() })
     }
 
-    pub(crate) fn compute_mac(&self, credentials: &BasicCredentials) -> CredentialMac {
+    pub fn compute_mac(&self, user: &str, password: &[u8]) -> CredentialMac {
         let mut context = hmac::Context::with_key(&self.key);
-        context.update(&(credentials.user.len() as u64).to_le_bytes());
-        context.update(credentials.user.as_bytes());
-        context.update(&credentials.password);
+        context.update(&(user.len() as u64).to_le_bytes());
+        context.update(user.as_bytes());
+        context.update(password);
         let mut mac = [0; 32];
         mac.copy_from_slice(context.sign().as_ref());
         CredentialMac(mac)
     }
 
     /// Returns whether credentials are valid, if that is known.
-    pub(crate) fn get(&self, mac: CredentialMac) -> Option<bool> {
+    pub fn get(&self, mac: CredentialMac) -> Option<bool> {
         [true, false].into_iter().find(|is_valid| {
             let table = self.table(mac, *is_valid);
             table.find_map(mac.set_index(), |own| (*own == mac).then_some(())).is_some()
         })
     }
 
-    pub(crate) fn insert(&self, mac: CredentialMac, is_valid: bool) {
+    pub fn insert(&self, mac: CredentialMac, is_valid: bool) {
         self.table(mac, is_valid).replace(mac.set_index(), |own| *own == mac, Some(mac));
     }
 
@@ -83,7 +81,7 @@ mod tests {
     use super::*;
 
     fn mac(cache: &CredentialCache, user: &str, password: &str) -> CredentialMac {
-        cache.compute_mac(&BasicCredentials { user: user.to_owned(), password: password.into() })
+        cache.compute_mac(user, password.as_bytes())
     }
 
     #[test]

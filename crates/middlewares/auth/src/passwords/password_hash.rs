@@ -8,7 +8,7 @@ use super::md5_crypt::md5_crypt;
 
 /// A user's password hash.
 #[derive(Clone)]
-pub(crate) enum PasswordHash {
+pub enum PasswordHash {
     /// `$2a$`, `$2b$`, `$2x$`, `$2y$`: tens of milliseconds by design.
     Bcrypt(String),
     /// `{SHA}` followed by a base64-encoded SHA-1 digest.
@@ -27,7 +27,7 @@ const MD5_CRYPT_LENGTH: usize = 22;
 const MD5_CRYPT_PASSWORD_BYTES_MAX: usize = 4096;
 
 impl PasswordHash {
-    pub(crate) fn new(text: &str) -> Self {
+    pub fn new(text: &str) -> Self {
         if let Some(encoded) = text.strip_prefix("{SHA}") {
             return Self::Sha1(encoded.to_owned());
         }
@@ -47,7 +47,7 @@ impl PasswordHash {
     }
 
     /// Returns `true` if the hash is well-formed, so that some password can match it.
-    pub(crate) fn is_usable(&self) -> bool {
+    pub fn is_usable(&self) -> bool {
         match self {
             Self::Bcrypt(hash) => hash.parse::<bcrypt::HashParts>().is_ok(),
             Self::Sha1(encoded) => STANDARD.decode(encoded).is_ok_and(|hash| hash.len() == 20),
@@ -59,12 +59,12 @@ impl PasswordHash {
     }
 
     /// Returns `true` if verification is too slow to run on the worker thread.
-    pub(crate) fn is_slow(&self) -> bool {
+    pub fn is_slow(&self) -> bool {
         matches!(self, Self::Bcrypt(_) | Self::Md5Crypt { .. })
     }
 
     /// Returns `true` if the password matches. The comparison takes constant time.
-    pub(crate) fn matches(&self, password: &[u8]) -> bool {
+    pub fn matches(&self, password: &[u8]) -> bool {
         match self {
             // A malformed hash matches no password.
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
@@ -79,7 +79,7 @@ impl PasswordHash {
 }
 
 /// Returns a password's digest as [`PasswordHash::Sha1`] holds it.
-pub(crate) fn encoded_sha1(password: &[u8]) -> String {
+pub fn encoded_sha1(password: &[u8]) -> String {
     STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, password))
 }
 
