@@ -1,8 +1,10 @@
 //! `oidc`: OpenID Connect login with the authorization code flow and cookie-based sessions.
 //!
-//! `settings.rs` validates the options, `login.rs` implements the flow, and `logout.rs` ends
-//! sessions. `renewal.rs` refreshes them, and `confirmation.rs` limits those that it cannot.
+//! `settings.rs` validates the options, `login.rs` and `callback.rs` implement the flow, and
+//! `logout.rs` ends sessions. `renewal.rs` refreshes them, and `confirmation.rs` limits those that
+//! it cannot.
 
+mod callback;
 mod confirmation;
 mod csrf;
 mod endpoint_urls;
