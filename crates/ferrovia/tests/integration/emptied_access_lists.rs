@@ -52,14 +52,28 @@ fn empty_flag_or_variable_allows_nothing() {
 }
 
 #[test]
-fn empty_list_of_namespaces_still_allows_all_but_warns() {
+fn empty_list_of_namespaces_is_not_unset() {
     let directory = TempDir::new("emptied-lists");
-    for provider in ["kubernetesIngress", "kubernetesCRD", "kubernetesGateway"] {
-        for (list, expected) in [("[]", &["empty-key"][..]), ("[shop]", &[])] {
-            let text = format!("providers: {{{provider}: {{crossProviderNamespaces: {list}}}}}");
-            let flag = format!("--configFile={}", directory.write("static.yml", text));
-            let loaded = load_without_search(&[flag], &[]);
-            assert_eq!(Vec::from_iter(loaded.diagnostics.iter().map(|it| it.code)), expected);
+    let (none, shop) = (Vec::new(), vec!["shop".to_owned()]);
+    for (list, expected) in
+        [("[]", Some(&none)), ("''", Some(&none)), ("[shop]", Some(&shop)), ("~", None)]
+    {
+        let options = format!("{{crossProviderNamespaces: {list}}}");
+        let text = format!(
+            "providers: {{kubernetesIngress: {options}, kubernetesCRD: {options}, \
+             kubernetesGateway: {options}}}"
+        );
+        let flag = format!("--configFile={}", directory.write("static.yml", text));
+        let loaded = load_without_search(&[flag], &[]);
+        let warnings = loaded.diagnostics.iter().filter(|it| it.message.contains("no namespace"));
+        assert_eq!(warnings.count(), if expected == Some(&none) { 3 } else { 0 }, "{list}");
+        let providers = loaded.configuration.expect("only warnings").providers;
+        for decoded in [
+            providers.kubernetes_ingress.expect("a provider").cross_provider_namespaces,
+            providers.kubernetes_crd.expect("a provider").cross_provider_namespaces,
+            providers.kubernetes_gateway.expect("a provider").cross_provider_namespaces,
+        ] {
+            assert_eq!(decoded.as_ref(), expected, "{list}");
         }
     }
 }

@@ -12,21 +12,31 @@ pub(super) fn normalize_emptied(root: &ConfigTreeNode) -> ConfigTreeNode {
     for path in ACCESS_LISTS {
         normalize_at(&mut root, path);
     }
+    for path in NAMESPACE_LISTS {
+        if empty_namespace_list(&root, path).is_some() {
+            normalize_at(&mut root, path);
+        }
+    }
     root
 }
 
-/// Warns about each `crossProviderNamespaces` without an entry. It allows all namespaces, as it does
-/// in Traefik, whose manual says that it allows none.
+/// Warns about each `crossProviderNamespaces` without an entry, because it closes routes that work
+/// without the option.
 pub(super) fn empty_namespace_warnings(root: &ConfigTreeNode) -> impl Iterator<Item = Diagnostic> {
-    ["kubernetesIngress", "kubernetesCRD", "kubernetesGateway"].into_iter().filter_map(|provider| {
-        let path = format!("providers.{provider}.crossProviderNamespaces");
-        let is_list = |node: &&ConfigTreeNode| node.value != ConfigTreeValue::Null;
-        let node = root.get_path(&path).filter(is_list).filter(|node| is_blank(node))?;
-        let message = format!("{path} is empty, so all namespaces may reference other providers");
-        let hint = "list the namespaces that may; to allow none, list one that does not exist";
+    NAMESPACE_LISTS.into_iter().filter_map(|path| {
+        let node = empty_namespace_list(root, path)?;
+        let message =
+            format!("{} is empty, so no namespace may reference other providers", path.join("."));
+        let hint = "list the namespaces that may, or remove the option";
         let warning = Diagnostic::warning("empty-key", message).with_hint(hint);
         Some(warning.with_location(Some(node.location.clone())))
     })
+}
+
+/// Returns the list at a path if it has no entry. A key without a value stays unset.
+fn empty_namespace_list<'a>(root: &'a ConfigTreeNode, path: &[&str]) -> Option<&'a ConfigTreeNode> {
+    let node = root.get_path(&path.join("."))?;
+    (node.value != ConfigTreeValue::Null && is_blank(node)).then_some(node)
 }
 
 fn normalize_at(node: &mut ConfigTreeNode, path: &[&str]) {
@@ -59,4 +69,10 @@ const ACCESS_LISTS: [&[&str]; 5] = [
     &["api", "editor", "viewers"],
     &["api", "editor", "hosts", "*"],
     &["providers", "docker", "hosts", "*", "hostnames"],
+];
+
+const NAMESPACE_LISTS: [&[&str]; 3] = [
+    &["providers", "kubernetesIngress", "crossProviderNamespaces"],
+    &["providers", "kubernetesCRD", "crossProviderNamespaces"],
+    &["providers", "kubernetesGateway", "crossProviderNamespaces"],
 ];

@@ -39,8 +39,10 @@ section! {
         pub native_lb_by_default: bool,
         /// Matches prefixes by whole path segments. Default: false.
         pub strict_prefix_matching: bool,
-        /// Namespaces that may reference objects of other providers. Example: `[shop]`.
-        pub cross_provider_namespaces: Vec<String>,
+        /// Namespaces that may reference objects of other providers. An empty list allows none.
+        /// Default: all, within limits. Example: `[shop]`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cross_provider_namespaces: Option<Vec<String>>,
     }
 }
 
@@ -211,8 +213,10 @@ section! {
         pub native_lb_by_default: bool,
         /// Does not watch cluster-scoped resources. Default: false.
         pub disable_cluster_scope_resources: bool,
-        /// Namespaces that may reference objects of other providers. Example: `[shop]`.
-        pub cross_provider_namespaces: Vec<String>,
+        /// Namespaces that may reference objects of other providers. An empty list allows none.
+        /// Default: all, within limits. Example: `[shop]`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cross_provider_namespaces: Option<Vec<String>>,
         /// Namespace of the default TLS resources. Default: any. Example: `default`.
         #[serde(rename = "defaultTLSResourcesNamespace")]
         pub default_tls_resources_namespace: String,
@@ -243,8 +247,10 @@ section! {
         /// Routes to Service IPs instead of pod endpoints. Default: false.
         #[serde(rename = "nativeLBByDefault")]
         pub native_lb_by_default: bool,
-        /// Namespaces that may reference objects of other providers. Example: `[shop]`.
-        pub cross_provider_namespaces: Vec<String>,
+        /// Namespaces that may reference objects of other providers. An empty list allows none.
+        /// Default: all, within limits. Example: `[shop]`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cross_provider_namespaces: Option<Vec<String>>,
         /// Requests per second to the API server. Default: 50.
         pub qps: i64 = 50,
         /// Maximum burst of requests to the API server. Default: 100.

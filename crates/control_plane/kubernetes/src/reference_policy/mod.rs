@@ -28,8 +28,8 @@ pub(crate) enum Destination<'a> {
 pub(crate) struct ReferencePolicy<'a> {
     pub(crate) allows_cross_namespace: bool,
     pub(crate) uses_safe_naming: bool,
-    /// Empty allows all, within the limits of [`Self::check_target`].
-    pub(crate) cross_provider_namespaces: &'a [String],
+    /// `None` allows all, within the limits of [`Self::check_target`].
+    pub(crate) cross_provider_namespaces: Option<&'a [String]>,
     /// The provider's `namespaces`.
     pub(crate) listed_namespaces: &'a [String],
 }
@@ -45,13 +45,13 @@ impl<'a> ReferencePolicy<'a> {
     /// Takes a provider's two lists. The CRD provider's `allowCrossNamespace` applies to it too.
     pub(crate) fn new(
         crd_settings: Option<&KubernetesCrd>,
-        cross_provider_namespaces: &'a [String],
+        cross_provider_namespaces: &'a Option<Vec<String>>,
         listed_namespaces: &'a [String],
     ) -> Self {
         Self {
             allows_cross_namespace: crd_settings.is_some_and(|it| it.allow_cross_namespace),
             uses_safe_naming: crd_settings.is_some_and(|it| it.safe_naming),
-            cross_provider_namespaces,
+            cross_provider_namespaces: cross_provider_namespaces.as_deref(),
             listed_namespaces,
         }
     }
@@ -62,7 +62,7 @@ impl<'a> ReferencePolicy<'a> {
             Destination::Namespace(namespace) if namespace == container.namespace => true,
             Destination::Namespace(_) | Destination::AnyNamespace => self.allows_cross_namespace,
             Destination::OtherProvider => {
-                listed.is_empty() || listed.contains(&container.namespace)
+                listed.is_none_or(|listed| listed.contains(&container.namespace))
             }
         }
     }
@@ -78,7 +78,7 @@ impl<'a> ReferencePolicy<'a> {
         (kind, reference): (Kind, &str),
     ) -> Result<(), ReferenceDenial> {
         let namespace = container.namespace.as_str();
-        if !self.cross_provider_namespaces.is_empty() || view.proxy_namespace() == Some(namespace) {
+        if self.cross_provider_namespaces.is_some() || view.proxy_namespace() == Some(namespace) {
             return Ok(());
         }
         let deny = |cause: &str, hint: String| {

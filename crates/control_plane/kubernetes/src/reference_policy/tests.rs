@@ -8,7 +8,7 @@ use crate::object_store::{ClusterState, ObjectChange};
 const DEFAULTS: ReferencePolicy<'static> = ReferencePolicy {
     allows_cross_namespace: false,
     uses_safe_naming: false,
-    cross_provider_namespaces: &[],
+    cross_provider_namespaces: None,
     listed_namespaces: &[],
 };
 
@@ -50,7 +50,11 @@ fn internal_services_need_the_proxys_namespace_or_a_listed_one() {
     assert!(allows(DEFAULTS, "proxy", api));
     let team = ["team".to_owned()];
     assert!(allows(ReferencePolicy { listed_namespaces: &team, ..DEFAULTS }, "team", api));
-    assert!(allows(ReferencePolicy { cross_provider_namespaces: &team, ..DEFAULTS }, "team", api));
+    assert!(allows(
+        ReferencePolicy { cross_provider_namespaces: Some(&team), ..DEFAULTS },
+        "team",
+        api
+    ));
     for shared in ["noop@internal", "ping@internal", "nas@file"] {
         assert!(allows(DEFAULTS, "team", (Kind::TraefikService, shared)), "{shared}");
     }
