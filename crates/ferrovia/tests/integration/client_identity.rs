@@ -117,6 +117,18 @@ fn edited_header_leaves_no_alias_or_trailer() {
 }
 
 #[test]
+fn username_of_basic_auth_cannot_be_forged_in_another_spelling() {
+    let app = Server::start(&[]);
+    // Ann's password is `password`.
+    let users = ["ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="];
+    let login = json!({"basicAuth": {"users": users, "headerField": "remote-user"}});
+    let forged = ["Remote-User: forged", "Remote_User: forged", "Remote.User: forged"];
+    let headers = [&forged[..], &["Authorization: Basic YW5uOnBhc3N3b3Jk"]].concat();
+    assert_eq!(send(&start(&site(&[login], &app)), "/", &headers, &forged), 200);
+    assert_eq!(app.next_names("forged"), [""; 0]);
+}
+
+#[test]
 fn spellings_that_middlewares_set_stay() {
     let (app, auth) = (Server::start(&[]), Server::start(&["Remote-User: own"]));
     let edits = json!({"Remote_User": "", "X-Tenant": "own", "X_Tenant": "own"});

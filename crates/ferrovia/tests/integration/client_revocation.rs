@@ -7,7 +7,9 @@ use rustls::ClientConfig;
 use serde_json::{Value, json};
 use testkit::certificates::{LEAF_SERIAL, TestPki};
 use testkit::client::{ClientStream, RawClientConnection, TlsOptions, client_config, connect};
-use testkit::http2_frames::{self, GOAWAY, HEADERS, Http2Frame, Http2FrameReader};
+use testkit::http2_frames::{
+    self, END_HEADERS, END_STREAM, GOAWAY, HEADERS, Http2Frame, Http2FrameReader,
+};
 use testkit::running_proxy::RunningProxy;
 use testkit::temp_dir::TempDir;
 
@@ -129,13 +131,17 @@ fn status(connection: &mut RawClientConnection) -> Option<u16> {
     connection.get(HOST, "/").ok().map(|response| response.status)
 }
 
-struct Http2Client {
+pub(crate) struct Http2Client {
     stream: ClientStream,
     reader: Http2FrameReader,
 }
 
 impl Http2Client {
-    fn connect(proxy: &RunningProxy, config: &Arc<ClientConfig>, server_name: &str) -> Self {
+    pub(crate) fn connect(
+        proxy: &RunningProxy,
+        config: &Arc<ClientConfig>,
+        server_name: &str,
+    ) -> Self {
         let socket = connect(proxy.web()).expect("a connection");
         let mut stream =
             ClientStream::handshake(socket, config, Some(server_name)).expect("a handshake");
@@ -144,9 +150,14 @@ impl Http2Client {
     }
 
     fn status(&mut self, stream_id: u32) -> Option<u16> {
-        self.stream
-            .send(&http2_frames::encode_get_request(stream_id, "/"))
-            .expect("a sent request");
+        self.status_of(stream_id, &http2_frames::encode_get_block("/", &[]))
+    }
+
+    /// Sends a request without a body, given as its header block.
+    pub(crate) fn status_of(&mut self, stream_id: u32, header_block: &[u8]) -> Option<u16> {
+        let flags = END_STREAM | END_HEADERS;
+        let frame = http2_frames::encode_frame(HEADERS, flags, stream_id, header_block);
+        self.stream.send(&frame).expect("a sent request");
         http2_frames::decode_status(&self.wait_for(HEADERS).payload)
     }
 

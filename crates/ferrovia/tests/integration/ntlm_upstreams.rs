@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use testkit::client::RawClientConnection;
 use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
+use testkit::wait::eventually;
 
 use crate::binary::start_proxy;
 
@@ -114,6 +115,50 @@ fn ntlm_connection_is_pinned_to_its_client_and_upstream() {
             assert_eq!(guarded(&mut client(), "Authorization: none"), 401, "{header}");
         }
     }
+}
+
+#[test]
+fn pinned_connection_is_not_reused_through_another_transport() {
+    let address = server();
+    let site = start_proxy(&format!(
+        "http:
+  routers:
+    r: {{rule: 'Host(`one.test`)', service: one}}
+    two: {{rule: 'Host(`two.test`)', service: two}}
+  services:
+    one: {{loadBalancer: {{servers: [{{url: 'http://{address}'}}]}}}}
+    two: {{loadBalancer: {{servers: [{{url: 'http://{address}'}}], serversTransport: other}}}}
+  serversTransports:
+    other: {{serverName: other.test}}
+"
+    ));
+    let mut ann = site.connect();
+    log_in(&mut ann, "one.test", "ann");
+    assert_eq!(ask(&mut ann, "two.test", ""), "");
+    assert_eq!(ask(&mut ann, "one.test", ""), "ann");
+}
+
+#[test]
+fn connection_with_a_token_in_its_first_request_is_private_and_closes_with_its_client() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let site = start_proxy(&format!(
+        "http:
+  routers: {{r: {{rule: 'Host(`one.test`)', service: one}}}}
+  services: {{one: {{loadBalancer: {{servers: [{{url: 'http://{}'}}]}}}}}}
+",
+        listener.local_addr().expect("a bound socket")
+    ));
+    let serve_next_connection = || {
+        let listener = listener.try_clone().expect("a second handle");
+        thread::spawn(move || serve(listener.accept()?.0))
+    };
+    let (mut ann, anns_connection) = (site.connect(), serve_next_connection());
+    assert_eq!(ask(&mut ann, "one.test", "ann"), "ann");
+    serve_next_connection();
+    assert_eq!(ask(&mut site.connect(), "one.test", ""), "");
+    assert!(!anns_connection.is_finished());
+    drop(ann);
+    eventually("the upstream connection closes", || anns_connection.is_finished());
 }
 
 #[test]

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::SocketAddr;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use clients::form_encode;
 use config::decode::schema::{OptionInfo, OptionKind, list_options};
 use config::dynamic::Configuration;
@@ -79,6 +81,33 @@ fn no_output_shows_a_token_in_a_rule() {
     }
     assert!(!read("GET /api/http/routers?search=zqzq", "").contains("@file"));
     assert!(!proxy.log().contains(MARKER), "{}", proxy.log());
+}
+
+#[test]
+fn debug_log_shows_no_credentials_of_a_provider() {
+    // Nothing listens here, so that each provider also logs an error.
+    let closed = ReservedPort::reserve().expect("a free port");
+    let address = closed.address();
+    let docker =
+        json!({"endpoint": format!("tcp://{address}"), "username": "u", "password": MARKER});
+    let headers = json!({"Authorization": MARKER, "X-Tenant": MARKER});
+    let url = format!("http://{address}");
+    let proxy = ferrovia()
+        .settings(json!({"log": {"level": "DEBUG"}}))
+        .providers(json!({
+            "docker": docker,
+            "swarm": docker,
+            "http": {"endpoint": url, "headers": headers},
+        }))
+        .start_listening();
+    for provider in ["docker", "swarm", "http"] {
+        let field = format!("provider={provider}");
+        let is_failure = |line: &str| line.contains(&field) && line.contains("refused");
+        eventually("the provider's error", || proxy.log().lines().any(is_failure));
+    }
+    let log = proxy.log();
+    let basic_credentials = STANDARD.encode(format!("u:{MARKER}"));
+    assert!(!log.contains(MARKER) && !log.contains(&basic_credentials), "{log}");
 }
 
 /// Followed by an index into [`Sample::marked_options`].

@@ -232,3 +232,12 @@ fn write_timeout_resets_a_response_blocked_by_flow_control() {
     let said = shop.begin(json!({"credit": 20_000, "steps": steps})).end();
     assert_eq!(said["answers"][2]["reset"], 0x102, "{}", said["answers"][2]);
 }
+
+#[test]
+fn read_timeout_ends_a_request_whose_body_stalls() {
+    let timeouts = json!({"transport": {"respondingTimeouts": {"readTimeout": "1s"}}});
+    let Some(shop) = Shop::start(timeouts) else { return };
+    let steps = json!([{"method": "POST", "path": "/up", "body": ["abc"], "unfinished": true}]);
+    let answer = &shop.ask(steps)["answers"][0];
+    assert_eq!(answer["status"], 408, "{answer}");
+}

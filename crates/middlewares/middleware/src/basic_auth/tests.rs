@@ -202,3 +202,20 @@ fn wrong_password_result_is_cached() {
     let credentials = BasicCredentials::from_request(&request).expect("credentials");
     assert_eq!(middleware.users.load().verify_fast(&credentials), Some(Verdict::Wrong));
 }
+
+/// If unknown users shared a result, the second would be denied faster than a user who exists.
+#[test]
+fn unknown_users_do_not_share_the_check_of_a_password() {
+    let hash = bcrypt::hash("secret", 4).expect("a hash");
+    let middleware = build(&settings(&[&format!("u:{hash}")])).expect("valid users");
+    let cached_verdict = |credentials: &str| {
+        let mut request = fixture::exchange("GET", "http://a/").request;
+        request.headers = fixture::headers(&[("Authorization", &basic(credentials))]);
+        let credentials = BasicCredentials::from_request(&request).expect("credentials");
+        middleware.users.load().verify_fast(&credentials)
+    };
+    check(&middleware, &basic("nobody:guess"), Some("nobody"), false);
+    assert_eq!(cached_verdict("nobody:guess"), Some(Verdict::Wrong));
+    assert_eq!(cached_verdict("stranger:guess"), None);
+    assert_eq!(cached_verdict("u:guess"), None);
+}
