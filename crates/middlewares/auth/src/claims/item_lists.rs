@@ -4,9 +4,15 @@
 /// only whole items count: `sysadmins` is not `admins`.
 pub(super) fn contains(claim_name: &str, text: &str, value: &str) -> bool {
     let Some(separators) = separators(claim_name) else { return text.contains(value) };
+    if let Ok(items) = serde_json::from_str::<Vec<String>>(text) {
+        return items.iter().any(|item| item == value);
+    }
+    // Cognito writes the values of a SAML attribute as `[admins, staff]`.
+    let in_brackets = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     // The value may span several items, as a distinguished name does.
-    let (items, wanted) = (split(text, separators), split(value, separators));
-    items.windows(wanted.len()).any(|run| run == wanted)
+    let wanted = split(value, separators);
+    let has_value = |list| split(list, separators).windows(wanted.len()).any(|run| run == wanted);
+    has_value(text) || in_brackets.is_some_and(has_value)
 }
 
 /// Returns what divides the items of a claim, or `None` if it is no list. Providers add their own

@@ -334,6 +334,19 @@ fn contains_matches_whole_items_in_a_string() {
 }
 
 #[test]
+fn contains_matches_the_items_of_an_array_that_is_sent_as_a_string() {
+    let check = |groups: &str, expected| {
+        let claims = json!({"custom:groups": groups});
+        check_claims("Contains(`custom:groups`, `admins`)", claims, expected);
+    };
+    check("[admins, staff]", true);
+    check("[staff, admins]", true);
+    check("[sysadmins, admins-readonly]", false);
+    check(r#"["staff", "admins"]"#, true);
+    check(r#"["sysadmins", "staff,admins,guests"]"#, false);
+}
+
+#[test]
 fn negated_contains_still_denies_a_substring() {
     check_claims("!Contains(`groups`, `banned`)", json!({"groups": "staff banned"}), false);
 }
