@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::discovery::ProviderMetadata;
 use super::settings::{ClaimsSource, OidcClientSettings};
-use super::{ACCESS_TOKEN_CLAIM, Inner, TokenRequestError, TokenSet};
+use super::{ACCESS_TOKEN_CLAIM, Inner, TokenRequestError, TokenSet, microsoft};
 use crate::claims::{Claims, EMAIL_VERIFIED};
 use crate::jwt::{self, JwtError};
 use crate::{AuthServerError, EmailStatusNeed, encode_form, unix_now};
@@ -178,6 +178,8 @@ impl Inner {
         } else if has_user_info
             && needs.email_status != EmailStatusNeed::None
             && claims.is_email_verified().is_none()
+            // Entra's UserInfo never says, and is on another host, which a firewall may block.
+            && !microsoft::is_issuer(claims.get_str("iss"))
         {
             let status = match self.fetch_user_info(metadata, &access_token).await {
                 Ok(info) => info.is_email_verified(),
@@ -189,7 +191,7 @@ impl Inner {
                     tracing::warn!(%fault, "failed to fetch UserInfo; the email address counts as unverified");
                     Some(false)
                 }
-                // The provider does not say, as Microsoft Entra does not.
+                // The provider does not say.
                 Err(_) => None,
             };
             claims.0.extend(status.map(|it| (EMAIL_VERIFIED.to_owned(), Value::Bool(it))));

@@ -14,6 +14,11 @@ pub fn is_multi_tenant_issuer(issuer: &str) -> bool {
     issuer.split('/').any(is_tenant_wildcard)
 }
 
+/// Returns `true` for an issuer of Entra, with any tenant and token version.
+pub(crate) fn is_issuer(issuer: &str) -> bool {
+    issuer.starts_with(V2_ISSUER_PREFIX) || issuer.starts_with(V1_ISSUER_PREFIX)
+}
+
 /// Returns the issuer template of a multi-tenant issuer URL.
 pub(crate) fn issuer_template(issuer: &str) -> Option<String> {
     let parts = issuer

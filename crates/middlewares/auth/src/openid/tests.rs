@@ -291,6 +291,20 @@ async fn userinfo_is_asked_whether_an_email_address_is_verified() {
 }
 
 #[tokio::test]
+async fn entra_login_with_a_condition_on_the_address_does_not_need_userinfo() {
+    const ISSUER: &str =
+        "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0";
+    let email_status = EmailStatusNeed::Required;
+    let needed = RequiredSessionData { email_status, ..RequiredSessionData::default() };
+    let fake = Fake { needed: Arc::new(needed), ..Fake::start() };
+    let tokens = json!({"id_token": fake.sign_as(ISSUER, ann()), "access_token": "opaque"});
+    fake.says("/token", 200, tokens);
+    fake.says("/me", 503, Value::Null);
+    let tokens = log_in(&fake.provider(|it| it.trusted_issuer = ISSUER.to_owned())).await;
+    assert_eq!(tokens.ok().map(|it| it.claims.is_email_verified()), Some(None));
+}
+
+#[tokio::test]
 async fn signed_userinfo_is_verified() {
     let fake = Fake::start();
     let provider = fake.provider(|it| it.fetches_user_info = true);
