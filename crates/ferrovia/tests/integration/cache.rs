@@ -119,6 +119,21 @@ fn responses_outlive_a_reload_that_does_not_change_the_cache() {
 }
 
 #[test]
+fn playback_sessions_and_addresses_of_anonymous_clients_share_a_response() {
+    let stage = Stage::start("", good(&[]));
+    let check = |name: &str, is_shared: bool| {
+        let outcome =
+            |value| stage.send("GET", &format!("/{name}"), &format!("{name}: {value}\r\n")).1;
+        assert_eq!([1, 2].map(|value| outcome(value) == "HIT"), [false, is_shared], "{name}");
+    };
+    for name in ["X-Playback-Session-Id", "CMCD-Session", "Remote-Addr", "Remote-Host"] {
+        check(name, true);
+    }
+    check("X-Session-Id", false);
+    check("Remote-User", false);
+}
+
+#[test]
 fn responses_are_purged_by_url_and_by_tag() {
     let stage = Stage::start("purgeFrom: [127.0.0.1]", good(&["Surrogate-Key: shop all"]));
     stage.check("/a?b=c", "MISS");

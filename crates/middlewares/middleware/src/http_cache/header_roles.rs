@@ -66,6 +66,10 @@ impl HeaderRole {
             "ssl-client-cert" | "ssl-client-subject-dn" => Self::Certificate,
             // Most requests have these, so they skip the search for words.
             "x-forwarded-for" | "x-forwarded-server" | "x-real-ip" => return None,
+            // Video players and proxies send these for anonymous clients, each with another value.
+            "cmcd-session" | "remote-addr" | "remote-host" | "x-playback-session-id" => {
+                return None;
+            }
             _ if looks_like_key(name) => Self::Key,
             _ if !name.starts_with("sec-") && looks_like_identity(name) => Self::User,
             _ => return None,
