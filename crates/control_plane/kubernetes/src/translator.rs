@@ -64,6 +64,14 @@ impl TranslationOutput {
         self.content.fail_closed(ConfigObjectKind::Router, &name);
     }
 
+    /// Notes that a closed router may have had a guard. As with that guard, it then
+    /// keeps its paths from a site whose rule is longer.
+    pub(crate) fn mark_lost_guards(&mut self, router: &str) {
+        let rejected = self.content.rejected.iter_mut();
+        let own = rejected.filter(|it| it.kind == ConfigObjectKind::Router && it.name == router);
+        own.for_each(|rejected| rejected.has_lost_guards = true);
+    }
+
     /// Returns `entry_points` without those of other namespaces' Gateways, and reports these. Returns
     /// `None` if it had no others, because an empty list would select the default ones.
     pub(crate) fn permitted_entry_points(

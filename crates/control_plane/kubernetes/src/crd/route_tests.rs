@@ -133,3 +133,22 @@ fn ldap_allowlist_without_a_value_is_kept() {
     let outcome = translate(&Settings::default(), [login]);
     assert_eq!(*outcome.at("/http/middlewares/shop-login/plugin/ldap"), ldap);
 }
+
+#[test]
+fn closed_route_counts_as_guarded_if_it_lists_a_guard() {
+    let check = |key: &str, middleware: &str, expected: bool| {
+        let services = json!([{"name": "web", "port": 81}]);
+        let route =
+            json!({"match": "Path(`/admin`)", "services": services, key: [{"name": middleware}]});
+        let middlewares = [
+            object(Kind::Middleware, "office", json!({"ipAllowList": {"sourceRange": ["::1"]}})),
+            object(Kind::Middleware, "zip", json!({"compress": {}})),
+        ];
+        let outcome = outcome(json!({"routes": [route]}), middlewares);
+        assert_eq!(outcome.has_lost_guards, expected, "{key}: {middleware}");
+    };
+    check("middlewares", "office", true);
+    check("middlewares", "missing", true);
+    check("midlewares", "office", true);
+    check("middlewares", "zip", false);
+}

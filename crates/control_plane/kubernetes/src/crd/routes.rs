@@ -12,6 +12,8 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use super::services::ServiceNaming;
 use super::spec_to_nodes;
 use super::translation::CrdTranslation;
+use crate::ingress::ignored_guards::may_be_guard;
+use crate::names::normalize_name;
 use crate::object_store::{Kind, Object, object_id};
 use crate::translator::route_claim;
 
@@ -217,7 +219,24 @@ impl CrdTranslation<'_> {
             rule_syntax: spec_to_nodes::field_text(route, "syntax").to_owned(),
             ..common
         };
-        self.output.add_closed_router(name, router, &route.location);
+        self.output.add_closed_router(name.clone(), router, &route.location);
+        if self.may_list_guard(&self.object.spec["routes"][index]) {
+            self.output.mark_lost_guards(&name);
+        }
+    }
+
+    /// Returns `true` if an invalid route lists a guard or a missing middleware, under any spelling.
+    fn may_list_guard(&self, route: &serde_json::Value) -> bool {
+        let keys = route.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
+        let Some(key) = config::suggest::nearest("middlewares", keys) else { return false };
+        let is_guard = |reference: &serde_json::Value| {
+            let namespace =
+                self.namespace_or_default(reference["namespace"].as_str().unwrap_or_default());
+            let name = reference["name"].as_str().unwrap_or_default();
+            let name = normalize_name(&format!("{namespace}-{name}"));
+            may_be_guard(self.view, &format!("{name}@kubernetescrd"))
+        };
+        route[key].as_array().is_none_or(|references| references.iter().any(is_guard))
     }
 
     /// Returns the routers of the valid parents, and an error if there are others or none.

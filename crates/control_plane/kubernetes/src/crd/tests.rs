@@ -58,6 +58,8 @@ fn route(services: Value) -> Object {
 pub(super) struct Outcome {
     configuration: Value,
     messages: Vec<String>,
+    /// Whether a closed router counts as guarded.
+    pub(super) has_lost_guards: bool,
 }
 
 impl Outcome {
@@ -83,12 +85,14 @@ pub(super) fn translate_in(
     cluster.apply(objects.into_iter().map(|object| ObjectChange::Set(Arc::new(object))));
     let mut parts = TranslationCache::new(CrdTranslator(settings));
     parts.refresh(&cluster, &DependencySet::default());
-    let mut outcome = Outcome { configuration: json!({}), messages: Vec::new() };
+    let mut outcome =
+        Outcome { configuration: json!({}), messages: Vec::new(), has_lost_guards: false };
     for ConfigFragment { content, .. } in parts.sources() {
         let content = content.expect("a translation always has a result");
         let configuration =
             serde_json::to_value(crate::translator::with_closed_routers(&content)).expect("JSON");
         merge(&mut outcome.configuration, configuration);
+        outcome.has_lost_guards |= content.rejected.iter().any(|it| it.has_lost_guards);
         outcome.messages.extend(content.diagnostics.iter().map(ToString::to_string));
     }
     outcome
@@ -268,7 +272,7 @@ fn cross_namespace_and_cross_provider_references_need_opt_in() {
     let strict = Settings::default();
     let open = Settings { allow_cross_namespace: true, ..Settings::default() };
     let picky =
-        Settings { cross_provider_namespaces: vec!["blog".to_owned()], ..Settings::default() };
+        Settings { cross_provider_namespaces: Some(vec!["blog".to_owned()]), ..Settings::default() };
     check(&strict, json!({"name": "own"}), Ok("shop-own"));
     check(&strict, json!({"name": "shop-own@kubernetescrd"}), Ok("shop-own@kubernetescrd"));
     check(&strict, json!({"name": "auth@file"}), Ok("auth@file"));

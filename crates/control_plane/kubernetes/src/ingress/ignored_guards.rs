@@ -48,7 +48,8 @@ fn may_be_guarded(view: &ClusterView<'_>, ingress: &Object, router: &RouterAnnot
         || has_only_guarded_services(view, ingress)
 }
 
-fn may_be_guard(view: &ClusterView<'_>, reference: &str) -> bool {
+/// Returns `false` only if a reference names Middleware resources, and none of them is a guard.
+pub(crate) fn may_be_guard(view: &ClusterView<'_>, reference: &str) -> bool {
     resolves_to_guard(view, reference).unwrap_or(true)
 }
 
@@ -81,7 +82,7 @@ pub(crate) fn resolves_to_guard(view: &ClusterView<'_>, reference: &str) -> Opti
     (!visited.is_empty()).then_some(false)
 }
 
-fn may_ask_for_certificate(view: &ClusterView<'_>, options: &str) -> bool {
+pub(super) fn may_ask_for_certificate(view: &ClusterView<'_>, options: &str) -> bool {
     if ["", "default"].contains(&options) {
         return false;
     }

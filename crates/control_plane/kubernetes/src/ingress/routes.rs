@@ -7,7 +7,9 @@ use config::dynamic::{Router, RouterTls, ServersLoadBalancer, Service};
 use config::static_config::{KubernetesCrd, KubernetesIngress as Settings};
 
 use super::annotations::{self, ParsedAnnotations, RouterAnnotations, ServiceAnnotations};
-use super::ignored_guards::{find_ignored_guard, find_ignored_locations};
+use super::ignored_guards::{
+    find_ignored_guard, find_ignored_locations, may_ask_for_certificate, may_be_guard,
+};
 use super::precedence;
 use super::references::AnnotationReferences;
 use super::spec::{IngressSpec, PathType, Rule, ServiceBackend};
@@ -34,6 +36,7 @@ pub(super) fn translate_ingress(
         output: TranslationOutput::default(),
         routers: BTreeMap::new(),
         fails_closed: false,
+        has_unreadable_guard: false,
         has_lost_priority: false,
     };
     routes.translate(has_default);
@@ -50,6 +53,8 @@ struct IngressRouterBuilder<'a> {
     routers: BTreeMap<String, Vec<(Router, SourceLocation)>>,
     /// Whether the Ingress fails closed, because its annotations are invalid or not allowed.
     fails_closed: bool,
+    /// Whether an invalid annotation may have been meant to restrict access.
+    has_unreadable_guard: bool,
     has_lost_priority: bool,
 }
 
@@ -73,10 +78,7 @@ impl Destination {
                 router.service = name;
                 router.middlewares.extend(middlewares);
             }
-            Self::Closed => {
-                router.middlewares.clear();
-                router.tls.iter_mut().for_each(|tls| tls.options.clear());
-            }
+            Self::Closed => {}
         }
         router
     }
@@ -87,6 +89,7 @@ impl IngressRouterBuilder<'_> {
         let ParsedAnnotations { mut annotations, is_safe_to_serve, invalid_keys, diagnostics } =
             annotations::parse_ingress(self.object);
         self.output.content.diagnostics.extend(diagnostics);
+        self.has_unreadable_guard = !is_safe_to_serve;
         self.fails_closed = !is_safe_to_serve;
         if let Some(key) = find_ignored_guard(self.view, self.object, &annotations) {
             self.report_invalid(guard_annotations::describe(key), guard_annotations::HINT, key);
@@ -153,10 +156,19 @@ impl IngressRouterBuilder<'_> {
         }
     }
 
-    fn add_router(&mut self, name: String, router: Router, place: &SourceLocation) {
-        match router.service.is_empty() {
-            true => self.output.add_closed_router(name, router, place),
-            false => self.output.add_router(name, router, place),
+    fn add_router(&mut self, name: String, mut router: Router, place: &SourceLocation) {
+        if !router.service.is_empty() {
+            return self.output.add_router(name, router, place);
+        }
+        // Its references may be invalid or forbidden, so a closed router keeps none.
+        let middlewares = std::mem::take(&mut router.middlewares);
+        let options = router.tls.as_mut().map(|tls| std::mem::take(&mut tls.options));
+        self.output.add_closed_router(name.clone(), router, place);
+        if self.has_unreadable_guard
+            || middlewares.iter().any(|middleware| may_be_guard(self.view, middleware))
+            || options.is_some_and(|options| may_ask_for_certificate(self.view, &options))
+        {
+            self.output.mark_lost_guards(&name);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests that translate Ingresses to routers.
 
+use config::decode_dynamic::DecodedConfig;
 use config::dynamic::{ApiOrder, HttpConfiguration, Router};
 
 use super::*;
@@ -11,6 +12,19 @@ fn translate(
     settings: &Settings,
     objects: &[(Kind, &str, Value)],
 ) -> (HttpConfiguration, Vec<String>) {
+    let (mut http, mut told) = (HttpConfiguration::default(), Vec::new());
+    for content in translate_parts(settings, objects) {
+        http.routers.extend(with_closed_routers(&content).http.routers);
+        http.services.extend(content.configuration.http.services.clone());
+        told.extend(content.diagnostics.iter().map(|found| found.message.clone()));
+    }
+    (http, told)
+}
+
+fn translate_parts(
+    settings: &Settings,
+    objects: &[(Kind, &str, Value)],
+) -> Vec<Arc<DecodedConfig>> {
     let mut cluster = ClusterState::default();
     let service = json!({"spec": {"type": "ExternalName", "externalName": "web.test"}});
     let service = (Kind::Service, "web", service);
@@ -22,14 +36,8 @@ fn translate(
     }));
     let mut parts = TranslationCache::new(IngressTranslator(settings, None));
     parts.refresh(&cluster, &DependencySet::default());
-    let (mut http, mut told) = (HttpConfiguration::default(), Vec::new());
-    for source in parts.sources() {
-        let content = source.content.expect("a translation always has a result");
-        http.routers.extend(with_closed_routers(&content).http.routers);
-        http.services.extend(content.configuration.http.services.clone());
-        told.extend(content.diagnostics.iter().map(|found| found.message.clone()));
-    }
-    (http, told)
+    let contents = parts.sources().into_iter().map(|source| source.content);
+    contents.map(|content| content.expect("a translation always has a result")).collect()
 }
 
 fn settings() -> Settings {
@@ -276,4 +284,21 @@ fn unready_pod_is_a_failure_but_scaling_to_zero_is_only_unexplained() {
         let found = failed.iter().map(|it| (it.kind, it.content.configuration.http.routers.len()));
         assert_eq!(Vec::from_iter(found), Vec::from_iter(expected.map(|kind| (kind, 1))));
     }
+}
+
+#[test]
+fn closed_path_counts_as_guarded_if_its_ingress_lists_a_guard() {
+    let check = |annotation: &str, value: &str, expected: bool| {
+        let annotations =
+            json!({format!("traefik.ingress.kubernetes.io/router.{annotation}"): value});
+        let mut admin = ingress(annotations, "a.test", &[("/admin", "Prefix")]);
+        admin["spec"]["rules"][0]["http"]["paths"][0]["backend"] =
+            json!({"resource": {"kind": "Bucket", "name": "files"}});
+        let parts = translate_parts(&settings(), &[(Kind::Ingress, "admin", admin)]);
+        let closed = parts.iter().flat_map(|part| &part.rejected);
+        assert_eq!(Vec::from_iter(closed.map(|it| it.has_lost_guards)), [expected], "{annotation}");
+    };
+    check("middlewares", "login@file", true);
+    check("middleware", "login@file", true);
+    check("entrypoints", "web", false);
 }
