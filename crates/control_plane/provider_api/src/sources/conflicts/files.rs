@@ -13,8 +13,8 @@ use config::protection::{Definition, ProtectionModel};
 use config::qualified_names::split_name;
 
 use super::definitions::{Definitions, SharedName, content, find_rejected, rejected_objects};
-use super::hostnames::NamedHostnames;
-use super::protocol::{Protocol, RouterMatch, is_middleware};
+use super::hostnames::{NamedHostnames, names_hostnames};
+use super::protocol::{Protocol, RouterMatch, UDP, is_middleware};
 use super::references::{local_name, references};
 use super::resolution::{Resolution, ResolvedSource};
 use super::source_scope::{ExternalObjects, SourceScope};
@@ -36,7 +36,8 @@ pub(in crate::sources) fn resolve_files<'a>(
     let mut candidates = Vec::new();
     // Routers come first, because the references of one that is overridden do not count.
     for shared in &names {
-        if let Some(protocol) = Protocol::of_router(shared.kind) {
+        // A UDP router has no hostnames, so the first one always overrides the others.
+        if let Some(protocol) = Protocol::of_router(shared.kind).filter(|it| *it != UDP) {
             resolver.resolve_router(protocol, shared);
         }
     }
@@ -68,20 +69,59 @@ impl<'a> FileResolver<'a> {
         for &source in &shared.sources {
             let router =
                 protocol.router_view(self.resolution.definitions.states[source], shared.name);
+            let host_rules = self.find_host_rules(protocol, source, shared.name);
+            let remaining = if host_rules == [router.rule] {
+                named.remove_from(router.rule)
+            } else {
+                let is_untouched = |rule: &&str| named.remove_from(rule).as_deref() == Some(*rule);
+                host_rules.iter().all(is_untouched).then(|| router.rule.to_owned())
+            };
             if source != shared.sources[0]
-                && let Some(rule) = named.remove_from(router.rule)
+                && let Some(rule) = remaining
             {
                 let mut outcome =
                     format!("this definition serves as {:?}", self.rename(shared, source));
+                let edits = &mut self.resolution.edits[source];
                 if rule != router.rule {
                     outcome.push_str(", without the hostnames of the other");
                     let narrowed = RouterMatch { rule, priority: router.priority };
-                    self.resolution.edits[source].matches.push((protocol, shared.name, narrowed));
+                    edits.matches.push((protocol, shared.name, narrowed));
+                }
+                // It may be overridden, and must not serve. Or it may be another site's, and must
+                // not leave its requests to a wider router.
+                if named.has_lost_hostnames {
+                    outcome = "this definition is closed until the other's hostnames can be read"
+                        .to_owned();
+                    edits.doubtful_routers.push((shared.kind, shared.name));
                 }
                 self.resolution.report(source, shared, &outcome);
             }
-            named.add(router.rule);
+            host_rules.into_iter().for_each(|rule| named.add(rule));
         }
+    }
+
+    /// Returns the rules that select a router's hostnames: its own, or else those of its ancestors.
+    fn find_host_rules(&self, protocol: Protocol, source: usize, name: &'a str) -> Vec<&'a str> {
+        let definitions = &self.resolution.definitions;
+        let (mut rules, mut pending, mut visited) =
+            (Vec::new(), vec![(source, name)], HashSet::new());
+        while let Some((source, name)) = pending.pop() {
+            if !visited.insert((source, name)) {
+                continue;
+            }
+            let router = protocol.router_view(definitions.states[source], name);
+            let find_parent = |reference: &'a String| {
+                let parent = local_name(reference, definitions.provider)?;
+                self.consulted.borrow_mut().insert((protocol.router, parent.to_owned()));
+                Some((definitions.find(source, protocol.router, parent)?, parent))
+            };
+            let parents: Option<Vec<_>> = router.parents.iter().map(find_parent).collect();
+            match parents.filter(|it| !it.is_empty() && !names_hostnames(router.rule)) {
+                Some(parents) => pending.extend(parents),
+                None => rules.push(router.rule),
+            }
+        }
+        rules
     }
 
     /// Returns the later files whose definition the first one does not override.

@@ -12,6 +12,8 @@ pub(super) struct NamedHostnames {
     wildcards: Vec<String>,
     /// Whether a rule may match any hostname, such as one with only a path or a regex.
     has_all: bool,
+    /// Whether a rule has lost its hostnames to a mistake, so that they could be any.
+    pub(super) has_lost_hostnames: bool,
 }
 
 impl NamedHostnames {
@@ -20,7 +22,9 @@ impl NamedHostnames {
             Some(rule) => limiting_hostnames(&rule),
             None => possible_hostnames(rule),
         };
-        self.has_all |= hostnames.is_none();
+        let is_lost = has_lost_hostnames(rule);
+        self.has_lost_hostnames |= is_lost;
+        self.has_all |= hostnames.is_none() && !is_lost;
         for hostname in hostnames.into_iter().flatten() {
             if hostname.contains('*') {
                 self.wildcards.push(hostname);
@@ -32,6 +36,10 @@ impl NamedHostnames {
 
     /// Returns a rule without these hostnames, or `None` if it names no others.
     pub(super) fn remove_from(&self, text: &str) -> Option<String> {
+        // Such a router cannot be built. If it has any matcher, it claims what it would without the conflict.
+        if has_lost_hostnames(text) && text.contains('(') {
+            return (!self.has_all).then(|| text.to_owned());
+        }
         let rule = ParsedRule::parse(text);
         let hostnames =
             rule.as_ref().map_or_else(|| possible_hostnames(text), limiting_hostnames)?;
@@ -70,6 +78,21 @@ impl NamedHostnames {
             }
         }
     }
+}
+
+/// Returns `true` if a rule can match a request with any hostname only because it is broken.
+fn has_lost_hostnames(text: &str) -> bool {
+    let Some(rule) = ParsedRule::parse(text) else { return possible_hostnames(text).is_none() };
+    let is_empty = |matcher: &RuleMatcher| {
+        is_host_matcher(matcher)
+            && (matcher.arguments.is_empty() || matcher.arguments.iter().any(String::is_empty))
+    };
+    rule.matchers().into_iter().any(is_empty)
+}
+
+/// Returns `true` if every request that a rule matches has a hostname that it names.
+pub(super) fn names_hostnames(text: &str) -> bool {
+    ParsedRule::parse(text).is_some_and(|rule| limiting_hostnames(&rule).is_some())
 }
 
 /// Returns the hostnames of which every matching request has one, or `None` if it may have any.
@@ -133,10 +156,23 @@ mod tests {
 
     #[test]
     fn rule_without_literal_hostnames_names_all() {
-        for rule in ["Path(`/`)", "HostRegexp(`a`)", "Host(``)", "Host(`a`) || Path(`/`)", ""] {
+        for rule in ["Path(`/`)", "HostRegexp(`a`)", "Host(`a`) || Path(`/`)"] {
             check(rule, "Host(`b`)", None);
             check("Host(`b`)", rule, None);
         }
+    }
+
+    #[test]
+    fn rule_that_has_lost_its_hostnames_leaves_them_in_doubt() {
+        for rule in ["Host(``)", "Hots('a')", ""] {
+            let mut named = NamedHostnames::default();
+            named.add(rule);
+            assert!(named.has_lost_hostnames, "{rule}");
+            check(rule, "Host(`b`)", Some("Host(`b`)"));
+        }
+        check("Host(`b`)", "Host(``)", Some("Host(``)"));
+        check("Path(`/`)", "Host(``)", None);
+        check("Host(`b`)", "", None);
     }
 
     #[test]

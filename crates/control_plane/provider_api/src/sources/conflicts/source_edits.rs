@@ -32,6 +32,8 @@ pub(super) struct SourceEdits<'a> {
     pub(super) matches: Vec<(Protocol, &'a str, RouterMatch)>,
     /// The invalid routers that no last known good version may replace.
     pub(super) closed: Vec<(Kind, &'a str)>,
+    /// The renamed routers that fail closed, because an earlier file may be meant to override them.
+    pub(super) doubtful_routers: Vec<(Kind, &'a str)>,
     pub(super) diagnostics: Vec<Diagnostic>,
 }
 
@@ -58,6 +60,9 @@ impl SourceEdits<'_> {
             {
                 diagnostic.object = Some((kind, new).into());
             }
+        }
+        for &(kind, name) in &self.doubtful_routers {
+            content.fail_closed(kind, self.renames.get(kind, name).unwrap_or(name));
         }
         for &(kind, name) in &self.denials {
             insert_denial(&mut content.configuration, kind, name);

@@ -149,3 +149,17 @@ fn incremental_merge_of_conflicting_files_equals_full_merge() {
         assert!(update.is_equivalent(&fresh) && update.has_same_metadata(&fresh), "step {step}");
     }
 }
+
+#[test]
+fn child_router_has_the_hostnames_of_its_parents() {
+    let file = |parent: &str, host: &str| {
+        format!(
+            "http: {{routers: {{{parent}: {{rule: Host(`{host}`)}}, \
+             admin: {{rule: Path(`/admin`), parentRefs: [{parent}], service: s}}}}}}"
+        )
+    };
+    check_renamed(&[&file("one", "a"), &file("two", "b")], &["admin~b"]);
+    check_renamed(&[&file("one", "a"), &file("two", "a")], &[]);
+    let update = check_renamed(&[&file("site", "a"), &file("site", "b")], &["admin~b", "site~b"]);
+    assert_eq!(update.configuration.http.routers["admin~b"].parent_refs, ["site~b"]);
+}
