@@ -15,6 +15,8 @@ pub(crate) struct Alternative {
     pub(crate) host: Option<String>,
     pub(crate) path: Option<String>,
     pub(crate) conditions: Vec<String>,
+    /// The matchers that [`Self::to_rule`] leaves out. With any, it selects more than the text meant.
+    pub(crate) omitted: Vec<String>,
 }
 
 impl Alternative {
@@ -49,7 +51,7 @@ pub(crate) fn scan_rule(text: &str, is_tcp: bool) -> ScannedRule {
             hosts.push(None);
         }
         let mut paths: Vec<_> = part.paths.iter().cloned().map(Some).collect();
-        if paths.is_empty() {
+        if paths.is_empty() || part.has_lost_path && !part.hosts.is_empty() {
             paths.push(None);
         }
         if hosts.len() * paths.len() > ALTERNATIVES_MAX {
@@ -60,10 +62,11 @@ pub(crate) fn scan_rule(text: &str, is_tcp: bool) -> ScannedRule {
                 host: host.clone(),
                 path: path.clone(),
                 conditions: part.conditions.clone(),
+                omitted: part.omitted.clone(),
             }));
         }
     }
-    scanned.alternatives.retain(|alternative| *alternative != Alternative::default());
+    scanned.alternatives.retain(|alternative| !alternative.to_rule().is_empty());
     scanned
 }
 
@@ -257,23 +260,31 @@ struct Matchers {
     hosts: Vec<String>,
     paths: Vec<String>,
     conditions: Vec<String>,
+    omitted: Vec<String>,
     has_lost_host: bool,
+    has_lost_path: bool,
 }
 
 impl Matchers {
     fn new(text: &str, calls: &[Call<'_>], is_tcp: bool) -> Self {
         let mut matchers = Self::default();
-        let mut has_lost_path = false;
-        for call in calls.iter().filter(|call| call.negation != Negation::Group) {
+        for call in calls {
             let values = split_values(call);
-            let Some(name) = intended_matcher(call.name, &values, is_tcp) else { continue };
+            let name = intended_matcher(call.name, &values, is_tcp);
+            let Some(name) = name.filter(|_| call.negation != Negation::Group) else {
+                matchers.omit(call, &values);
+                continue;
+            };
             let each = values.iter().map(|value| build_matcher(name, &[value], is_tcp));
             let each: Vec<Option<String>> = each.collect();
             if call.negation == Negation::None && name.starts_with("Host") {
                 matchers.has_lost_host |= each.contains(&None);
                 matchers.hosts.extend(each.into_iter().flatten());
             } else if call.negation == Negation::None && name.starts_with("Path") {
-                has_lost_path |= each.contains(&None);
+                if each.contains(&None) {
+                    matchers.has_lost_path = true;
+                    matchers.omit(call, &values);
+                }
                 matchers.paths.extend(each.into_iter().flatten());
             } else {
                 let whole = build_matcher(name, &Vec::from_iter(&values), is_tcp);
@@ -284,10 +295,13 @@ impl Matchers {
                     ))
                 };
                 let sign = if call.negation == Negation::Own { "!" } else { "" };
-                matchers.conditions.extend(whole.or_else(any).map(|it| format!("{sign}{it}")));
+                match whole.or_else(any) {
+                    Some(condition) => matchers.conditions.push(format!("{sign}{condition}")),
+                    None => matchers.omit(call, &values),
+                }
             }
         }
-        if has_lost_path && matchers.paths.is_empty() && matchers.hosts.is_empty() {
+        if matchers.has_lost_path && matchers.paths.is_empty() && matchers.hosts.is_empty() {
             // Its other conditions alone would claim requests of every site.
             matchers.conditions.clear();
         }
@@ -296,13 +310,17 @@ impl Matchers {
             calls.first().zip(calls.last()).map(|(first, last)| first.span.end..last.span.start);
         let has_alternatives = span.and_then(|it| text.get(it)).is_some_and(|it| it.contains("||"));
         if has_alternatives && !(matchers.hosts.is_empty() && matchers.paths.is_empty()) {
-            matchers.conditions.clear();
+            matchers.omitted.append(&mut matchers.conditions);
         }
         // ``PathPrefix(`/`)`` names no path, and includes all others.
         if matchers.paths.iter().any(|path| path == "PathPrefix(`/`)") {
             matchers.paths.clear();
         }
         matchers
+    }
+
+    fn omit(&mut self, call: &Call<'_>, values: &[String]) {
+        self.omitted.extend(values.iter().map(|value| format!("{}({value})", call.name)));
     }
 }
 

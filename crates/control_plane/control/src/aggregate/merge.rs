@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, RejectedObject, WrittenAccess};
-use config::dynamic::{Configuration, Named, ObjectMap, Router};
+use config::dynamic::{Configuration, Named, ObjectMap, Router, TcpRouter};
+use config::protection::ParsedRule;
 use config::{Diagnostic, SourceLocation};
 use provider_api::MergedProviderConfig;
 use routing::compile::CompileError;
@@ -269,7 +270,7 @@ impl MergedConfig {
     fn fail_closed(&mut self, partial: &Configuration, id: &ObjectId, name: &str) {
         let routers = partial.http.routers.get(name);
         self.routers.extend(routers.map(|router| (id.name.clone(), Arc::clone(router))));
-        let routers = partial.tcp.routers.get(name);
+        let routers = partial.tcp.routers.get(name).filter(|it| !would_close_every_site(it));
         let tcp = &mut self.configuration.tcp.routers;
         tcp.extend(routers.map(|router| (id.name.clone(), router.clone())));
     }
@@ -374,6 +375,14 @@ impl MergedConfig {
             tls.stores.remove(DEFAULT_TLS_NAME);
         }
     }
+}
+
+/// Returns `true` for an invalid TCP catch-all whose mistake may be in its entry points. On the
+/// default ones it would come last among the TCP routers, but before every plain HTTP site.
+fn would_close_every_site(router: &TcpRouter) -> bool {
+    router.entry_points.is_empty()
+        && router.priority <= 0
+        && ParsedRule::parse(&router.rule).is_some_and(|rule| rule.matches_everything())
 }
 
 /// Collects and appends, which takes linear time, unlike individual inserts.

@@ -13,11 +13,12 @@ use super::written_objects::WrittenObjects;
 use crate::aggregate::{MergedConfig, ObjectId, StaticInputs};
 
 /// Closes the broken routers that match nothing, or less than they did, on the requests of their
-/// previous version. Returns those routers.
+/// previous version. The routers in `without_previous` have none. Returns those that it has closed.
 pub(super) fn close_dropped(
     merged: &mut MergedConfig,
     broken: &BTreeSet<ObjectId>,
     previous: Option<&MergedConfig>,
+    without_previous: &BTreeSet<ObjectId>,
     inputs: &StaticInputs<'_>,
 ) -> Vec<ObjectId> {
     let can_match = |id: &ObjectId, version: &MergedConfig| {
@@ -26,6 +27,7 @@ pub(super) fn close_dropped(
     let mut closed = MergedConfig::default();
     let mut ids = Vec::new();
     for id in broken.iter().chain(&merged.unparsable).filter(|id| has_rule(id.kind)) {
+        let previous = previous.filter(|_| !without_previous.contains(id));
         let earlier = previous.and_then(|previous| previous.router(id));
         let earlier = earlier.filter(|_| merged.unparsable.contains(id));
         let has_lost_match = merged.router(id).zip(earlier).is_some_and(|(own, earlier)| {

@@ -22,7 +22,7 @@ pub(crate) struct FailClosedPolicy {
     /// Providers that run on a control node.
     remote_providers: BTreeSet<String>,
     /// Routers that the control node does not serve either.
-    disabled_routers: BTreeSet<ObjectId>,
+    pub(super) disabled_routers: BTreeSet<ObjectId>,
     /// Those of them that may keep their last known good version.
     restorable_routers: BTreeSet<ObjectId>,
     /// Objects with settings that this release does not support.

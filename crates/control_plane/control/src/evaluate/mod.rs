@@ -165,7 +165,7 @@ pub(crate) fn evaluate_with_policy(
         known.or(previous.map(|previous| (previous.good_versions(), &previous.broken_objects)));
     let no_ownership = Ownership::default();
     let previous_ownership = previous.map_or(&no_ownership, |previous| &previous.ownership);
-    let mut ownership = previous_ownership.next(updates);
+    let mut ownership = previous_ownership.next(updates, restored);
     let not_good =
         known.map(|(_, broken)| &*fail_closed.with_unsupported(broken) | &ownership.reassigned);
     let good = known.zip(not_good.as_ref());
@@ -211,7 +211,9 @@ pub(crate) fn evaluate_with_policy(
         let roll_back = |good| policy.roll_back(&mut merged, good, &broken, &mut replaced);
         let mut plan = good.as_ref().map(roll_back).unwrap_or_default();
         if plan.is_empty() {
-            plan = closed_routers::close_dropped(&mut merged, &broken, earlier, &inputs);
+            // The previous version may be another site's. Only the node of the provider can tell.
+            let foreign = &ownership.reassigned | &fail_closed.disabled_routers;
+            plan = closed_routers::close_dropped(&mut merged, &broken, earlier, &foreign, &inputs);
             replaced.extend(plan.iter().map(|id| (id.clone(), true)));
         }
         if plan.is_empty() {
@@ -333,7 +335,8 @@ impl EvaluatedConfig {
                 routing::provider_of(&id.name) == "file"
                     || router.middlewares.iter().any(|it| it != MergedConfig::UNREADABLE_GUARD)
             }
-            false => self.closed_routers.contains(id),
+            // Version 0.2 did not count an address in the rule as access control.
+            false => self.closed_routers.contains(id) && !router.limits_client_addresses(),
         };
         was_closed && !has_lost_priority
     }
@@ -344,7 +347,7 @@ impl EvaluatedConfig {
     }
 
     /// Returns `true` if an earlier version of the object, or of a dependency, may belong to an
-    /// unrelated container.
+    /// unrelated container or file.
     pub(crate) fn is_reassigned(&self, id: &ObjectId) -> bool {
         self.ownership.affects(id, &self.merged)
     }

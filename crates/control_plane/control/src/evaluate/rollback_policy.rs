@@ -17,7 +17,7 @@ use routing::{qualify, split_name};
 use super::fail_closed::{FailClosedPolicy, needs_unparsable_service};
 use super::grace_periods::GracePeriods;
 use super::last_good::{plan_rollback, transitive_dependencies};
-use super::rule_typos::{has_same_arguments, is_typo_of_rule};
+use super::rule_typos::{has_same_arguments, is_typo_of, is_typo_of_rule};
 use super::written_objects::WrittenObjects;
 use crate::aggregate::{DEFAULT_TLS_NAME, MergedConfig, ObjectId, PreviousConfig, StaticInputs};
 use crate::router_summary::ROUTER_KINDS;
@@ -383,13 +383,6 @@ fn names_all(written: &[String], served: &[String]) -> bool {
 fn is_typo_of_middleware(written: &str, meant: &str) -> bool {
     let [written, meant] = [written, meant].map(|name| split_name(name).0);
     written.len().min(meant.len()) >= 3 && is_typo_of(written, meant)
-}
-
-/// Names in a series, such as `chain-1` and `chain-2`, are no typos of each other. Nor are `chain-auth`
-/// and `chain-noauth`.
-fn is_typo_of(written: &str, meant: &str) -> bool {
-    suggest::is_within_edits(written, meant, 1)
-        && written.matches(char::is_numeric).eq(meant.matches(char::is_numeric))
 }
 
 fn client_auth<'a>(id: &ObjectId, merged: &'a MergedConfig) -> Option<&'a ClientAuth> {

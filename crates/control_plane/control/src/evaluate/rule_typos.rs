@@ -1,4 +1,4 @@
-//! Compares a rule that does not parse with its previous version. Only their texts are available.
+//! Tells a typo from another rule or name. Only the texts are available.
 
 use config::suggest;
 
@@ -18,4 +18,11 @@ pub(super) fn is_typo_of_rule(written: &str, meant: &str) -> bool {
 pub(super) fn has_same_arguments(written: &str, meant: &str) -> bool {
     let [own, other] = [written, meant].map(|text| text.split(['`', '"']).skip(1).step_by(2));
     own.eq(other)
+}
+
+/// Names in a series, such as `chain-1` and `chain-2`, are no typos of each other. Nor are `chain-auth`
+/// and `chain-noauth`.
+pub(super) fn is_typo_of(written: &str, meant: &str) -> bool {
+    suggest::is_within_edits(written, meant, 1)
+        && written.matches(char::is_numeric).eq(meant.matches(char::is_numeric))
 }

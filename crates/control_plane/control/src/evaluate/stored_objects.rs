@@ -7,8 +7,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::Configuration;
-use provider_api::MergedProviderConfig;
+use provider_api::{MergedProviderConfig, ObjectLocations};
 use routing::compile::RuntimeStatus;
 use routing::provider_of;
 use serde::{Deserialize, Serialize};
@@ -44,6 +43,8 @@ pub(crate) struct ObjectKey(String, String);
 pub(crate) struct RestoredObjects {
     provider: Arc<str>,
     objects: MergedConfig,
+    /// The stored files, which say whose each object was.
+    pub(super) locations: ObjectLocations,
     /// The objects that may still be needed.
     needed_ids: BTreeSet<ObjectId>,
     /// The objects that were active although they had been deleted.
@@ -101,7 +102,7 @@ impl RestoredObjects {
     /// understands the whole record.
     pub(crate) fn new(
         provider: Arc<str>,
-        files: &Configuration,
+        files: MergedProviderConfig,
         record: ObjectsRecord,
     ) -> Option<Self> {
         let kept = decode_providers(record.rolled_back.into(), record.format, None).ok()?.pop()?;
@@ -112,7 +113,7 @@ impl RestoredObjects {
             let parsed = keys.into_iter().filter_map(ObjectKey::parse);
             parsed.map(|(kind, name)| ObjectId::new(kind, name)).collect()
         };
-        let mut objects = MergedConfig::from_provider(&provider, files);
+        let mut objects = MergedConfig::from_provider(&provider, &files.configuration);
         let mut needed_ids = &object_ids(&objects) - &parse(record.broken);
         let mut rolled_back = MergedConfig::default();
         rolled_back.configuration = kept.configuration;
@@ -122,7 +123,13 @@ impl RestoredObjects {
             needed_ids.insert(id);
         }
         objects.configuration.tls.certificates.extend(rolled_back.configuration.tls.certificates);
-        Some(Self { provider, objects, needed_ids, deleted: parse(record.deleted) })
+        Some(Self {
+            provider,
+            objects,
+            locations: files.locations,
+            needed_ids,
+            deleted: parse(record.deleted),
+        })
     }
 
     /// Returns the previous configuration and its broken objects, extended by the restored objects

@@ -102,8 +102,8 @@ impl LastGoodStore {
         let name = provider.name();
         let directory = StoreDirectory::new(configuration, &name, provider.local_root()?).ok()?;
         let loaded = directory.load().inspect_err(|error| log_failure("read", error)).ok()?;
-        let files = SourceSet::from_last_good(&loaded.sources).configuration(&name);
-        let objects = loaded.objects.and_then(|it| RestoredObjects::new(name, &files, it));
+        let files = SourceSet::from_last_good(&loaded.sources).merge_last_good(&name);
+        let objects = loaded.objects.and_then(|it| RestoredObjects::new(name, files, it));
         if objects.is_some() && !loaded.has_errors {
             let _ = self.restored_from.set(directory.path);
         }

@@ -102,13 +102,13 @@ pub(crate) fn group_by_provider(
         let objects = &mut all.entry(provider.to_owned()).or_default().configuration;
         insert_invalid(objects, id.kind, name.to_owned());
     }
-    // A broken router that is not listed fails closed, without a last known good version.
-    for id in evaluated.broken_objects().iter().filter(|id| !evaluated.is_reassigned(id)) {
+    for id in evaluated.broken_objects() {
         let (name, provider) = split_name(&id.name);
         let Some(given) = all.get_mut(provider) else { continue };
         // A data node cannot judge a last known good version against text that it does not get.
         let is_unreadable = merged.router(id).is_some_and(|router| router.is_unreadable);
-        let must_stay_closed = is_unreadable || evaluated.closed_routers.contains(id);
+        let must_stay_closed =
+            is_unreadable || evaluated.closed_routers.contains(id) || evaluated.is_reassigned(id);
         let suffixes: &[&str] = match (must_stay_closed, evaluated.closed_routes.contains(id)) {
             (true, _) => &[CLOSED_SUFFIX],
             (false, true) => &[CLOSED_SUFFIX, RESTORABLE_SUFFIX],

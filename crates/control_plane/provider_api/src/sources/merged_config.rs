@@ -1,6 +1,6 @@
 //! A provider's configuration, merged from its sources.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject, StrayRule};
@@ -186,6 +186,36 @@ impl ObjectLocations {
     pub fn resolved_sources(&self) -> impl DoubleEndedIterator<Item = &Arc<DecodedConfig>> {
         let sources = self.sources.iter().enumerate();
         sources.map(|(position, written)| self.edited.get(&position).unwrap_or(written))
+    }
+
+    /// Returns the names that belong to another file than `before`, among those that several files
+    /// use for objects of their own, now or then.
+    pub fn names_taken_over<'a>(&'a self, before: &'a Self) -> Vec<(ConfigObjectKind, &'a str)> {
+        let generated = [before, self].map(Self::files_by_generated_name);
+        let names = generated.iter().flat_map(BTreeMap::keys);
+        let names = names.flat_map(|&(kind, name)| [(kind, name), (kind, written_name(name))]);
+        let has_passed = |&(kind, name): &(ConfigObjectKind, &'a str)| {
+            let files =
+                [(before, &generated[0]), (self, &generated[1])].map(|(locations, known)| {
+                    let search = || locations.source_of(kind, name).map(|source| &**source.file());
+                    known.get(&(kind, name)).copied().or_else(search)
+                });
+            matches!(files, [Some(old), Some(new)] if old != new)
+        };
+        BTreeSet::from_iter(names).into_iter().filter(has_passed).collect()
+    }
+
+    fn files_by_generated_name(&self) -> BTreeMap<(ConfigObjectKind, &str), &str> {
+        let mut files = BTreeMap::new();
+        for source in self.edited.values() {
+            let valid = ConfigObjectKind::ALL.into_iter().flat_map(|kind| {
+                source.configuration.names(kind).into_iter().map(move |name| (kind, name.as_str()))
+            });
+            let names = valid.chain(source.rejected.iter().map(|it| (it.kind, it.name.as_str())));
+            let generated = names.filter(|(_, name)| written_name(name) != *name);
+            files.extend(generated.map(|key| (key, &**source.file())));
+        }
+        files
     }
 
     pub(super) fn add_source(&mut self, source: &ResolvedSource<'_>) {

@@ -57,11 +57,9 @@ impl SourceSet {
         Self { states: sources.iter().map(state).collect(), merge_cache: None }
     }
 
-    /// Returns the valid objects of the last known good versions.
-    pub fn configuration(&self, provider: &str) -> Configuration {
-        merge::merge(provider, &self.states, DuplicateNamePolicy::Conflict, None)
-            .update
-            .configuration
+    /// Merges the last known good versions of files.
+    pub fn merge_last_good(&self, provider: &str) -> MergedProviderConfig {
+        merge::merge(provider, &self.states, DuplicateNamePolicy::Conflict, None).update
     }
 
     /// Returns the last known good version of each source that has one.

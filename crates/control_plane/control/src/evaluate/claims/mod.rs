@@ -25,7 +25,7 @@ use config::decode_dynamic::{ConfigObjectKind as Kind, DecodedConfig, lost_prior
 use config::dynamic::{Router, TcpRouter};
 use config::protection::{ParsedRule, RouterView};
 use provider_api::MergedProviderConfig;
-use routing::compile::{Layer4ObjectInfo, ObjectStatus, RouterInfo, RuntimeStatus};
+use routing::compile::{Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
 use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
 use routing::split_name;
 
@@ -88,10 +88,16 @@ fn build_claims(written: &WrittenRouter<'_>, valid_rules: &ValidRules) -> Vec<Ro
         for &is_tls in &written.schemes {
             let is_served = |entry_point: &String| {
                 let is_tls = is_tls || written.tls_entry_points.contains(entry_point);
+                let is_valid =
+                    |it: &Alternative| valid_rules.contains(entry_point, is_tls, *is_tcp, it);
+                // What is left of a rule may be that of the whole site. As with a lost priority, the
+                // claim closes that site only if its text lists a middleware or TLS options.
+                let yields_to_site = |it: &Alternative| {
+                    !written.lists_checks
+                        && is_valid(&Alternative { omitted: Vec::new(), ..it.clone() })
+                };
                 !alternatives.is_empty()
-                    && alternatives
-                        .iter()
-                        .all(|it| valid_rules.contains(entry_point, is_tls, *is_tcp, it))
+                    && alternatives.iter().all(|it| is_valid(it) || yields_to_site(it))
             };
             let mut entry_points = router.entry_points.clone();
             entry_points.retain(|entry_point| !is_served(entry_point));
@@ -317,17 +323,23 @@ fn hidden_http_router(
     closed: &Layer4ObjectInfo<TcpRouter>,
 ) -> Option<Arc<str>> {
     let rule = ConnectionRule::parse(&closed.settings.rule, RuleSyntax::V3).ok()?;
+    let is_tls = closed.settings.tls.is_some();
+    let neighbors = runtime.routers.iter().filter_map(|(name, other)| {
+        let is_neighbor = other.status != ObjectStatus::Disabled
+            && other.router.tls.is_some() == is_tls
+            && other.entry_points.iter().any(|it| closed.entry_points.contains(it));
+        Some((name, other.rule.as_ref().filter(|_| is_neighbor)?))
+    });
+    let neighbors = Vec::from_iter(neighbors);
     let hostnames = Vec::from_iter(rule.server_names().iter().filter(|name| *name != "*"));
-    let is_hidden = |(_, other): &(&String, &RouterInfo)| {
-        let has_hostname = |rule: &Arc<Rule>| {
-            hostnames.is_empty() || hostnames.iter().any(|name| rule.may_match_host(name))
-        };
-        other.status != ObjectStatus::Disabled
-            && other.router.tls.is_some() == closed.settings.tls.is_some()
-            && other.entry_points.iter().any(|it| closed.entry_points.contains(it))
-            && other.rule.as_ref().is_some_and(has_hostname)
-    };
-    runtime.routers.iter().find(is_hidden).map(|(name, _)| name.as_str().into())
+    // An HTTPS router that names a hostname goes before all TCP routers.
+    let mut taken = hostnames.clone();
+    taken.retain(|name| {
+        !is_tls || neighbors.iter().all(|(_, it)| !it.host_arguments().contains(name))
+    });
+    let is_hidden =
+        |rule: &Rule| hostnames.is_empty() || taken.iter().any(|name| rule.may_match_host(name));
+    neighbors.into_iter().find(|(_, rule)| is_hidden(rule)).map(|(name, _)| name.as_str().into())
 }
 
 /// A pair of quotes, or an operator, may be missing.

@@ -65,19 +65,24 @@ impl NewestRouters {
         }
     }
 
-    /// Returns each working router whose newest match differs. With it come the match that it may
-    /// serve, and the newest one if that has further requests to claim.
+    /// Returns each router with the match that it may serve, if that is narrower than its active one,
+    /// and with the newest match, if that has further requests to claim.
     pub(super) fn compare(
         &self,
         input: &ClaimInput<'_>,
     ) -> Vec<(ObjectId, Option<Router>, Option<Router>)> {
         let mut differences = Vec::new();
-        for (id, newest) in self.0.iter().filter(|(id, _)| !input.broken.contains(id)) {
+        for (id, newest) in &self.0 {
             let Some(good) = match_of(input.merged, id) else { continue };
-            let narrowed = narrow(input, id, &good, newest);
             let router = &newest.router;
             let has_other_requests = (&router.rule, &router.entry_points, router.tls.is_some())
                 != (&good.rule, &good.entry_points, good.tls.is_some());
+            if input.broken.contains(id) {
+                // It may be closed on the requests of its previous version, and keeps those too.
+                differences.push((id.clone(), None, has_other_requests.then(|| router.clone())));
+                continue;
+            }
+            let narrowed = narrow(input, id, &good, newest);
             let claimed = Router { priority: narrowed.priority, ..router.clone() };
             let is_narrowed = narrowed != good;
             differences.push((

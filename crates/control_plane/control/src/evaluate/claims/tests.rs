@@ -1,5 +1,8 @@
 //! Which router takes a request while some text is broken, on a control node and on its data node.
 
+mod guarded_path;
+mod shared_names;
+
 use config::Diagnostic;
 use config::decode_dynamic::decode_text;
 use config::parse::FileFormat;
@@ -45,8 +48,12 @@ impl Cluster {
     }
 
     fn write(&mut self, text: &str) {
+        self.write_files(&[("test.yml", text)]);
+    }
+
+    fn write_files(&mut self, files: &[(&str, &str)]) -> &mut Self {
         let mut delivery = UnmergedProviderConfig::default();
-        for (name, text) in [("sites.yml", SITES), ("test.yml", text)] {
+        for &(name, text) in [("sites.yml", SITES)].iter().chain(files) {
             let content: Result<_, Diagnostic> =
                 decode_text(text.into(), name, FileFormat::Yaml, None);
             if content.is_err() {
@@ -68,28 +75,37 @@ impl Cluster {
         let exported = Vec::from_iter(group_by_provider(&control).into_values());
         let updates = Vec::from_iter(exported.iter().map(|provider| provider.to_update()));
         let data = run(1, &Vec::from_iter(&updates), &FailClosedPolicy::new(&exported));
-        assert_eq!(rejections::describe(&exported, &data.runtime), [""; 0], "{text}");
+        assert_eq!(rejections::describe(&exported, &data.runtime), [""; 0], "{files:?}");
         self.nodes = Some([control, data]);
+        self
     }
 
     /// `expected` is the router that serves a URL on the entry point `web`, or `closed`.
     #[track_caller]
     fn check(&self, url: &str, expected: &str) -> &Self {
+        assert_eq!(
+            self.outcomes(url),
+            [expected; 2],
+            "{url}: {:#?}",
+            self.control_node().diagnostics
+        );
+        self
+    }
+
+    /// Returns what [`Self::check`] expects, for the control node and for the data node.
+    fn outcomes(&self, url: &str) -> [&str; 2] {
         let uri: Uri = url.parse().expect("a URL");
         let host = HeaderValue::from_str(uri.host().expect("a host")).expect("a header value");
         let request =
             Request::new(Method::GET, uri.path().parse().expect("a target"), Authority::new(host));
         let address = "127.0.0.1:1".parse().expect("an address");
         let connection = ClientConnectionInfo::new(address, address, "web".into(), None);
-        for node in self.nodes.iter().flatten() {
+        self.nodes.as_ref().expect("a run").each_ref().map(|node| {
             let routes = &node.compiled.snapshot.entry_points["web"];
             let index = if url.starts_with("https") { &routes.https } else { &routes.http };
             let route = index.find(&request, &connection).expect("a route");
-            let outcome =
-                if route.is_closed() { "closed" } else { routing::split_name(&route.name).0 };
-            assert_eq!(outcome, expected, "{url}: {:#?}", node.diagnostics);
-        }
-        self
+            if route.is_closed() { "closed" } else { routing::split_name(&route.name).0 }
+        })
     }
 
     fn control_node(&self) -> &EvaluatedConfig {
@@ -192,6 +208,7 @@ fn unknown_entry_point_claims_only_one_that_it_nearly_spells() {
     check("http", "shop");
     check("ofice", "shop");
     check("wss", "shop");
+    check("web2", "shop");
 }
 
 #[test]
@@ -282,4 +299,40 @@ fn good_version_serves_only_the_newest_rule_at_the_newest_priority() {
     cluster.check("http://one/", "page").check("http://two/", "closed");
     cluster.write_routers("app: {rule: Host(`one`), priority: high, service: s}");
     cluster.check("http://one/", "app");
+}
+
+#[test]
+fn public_router_that_has_lost_its_path_leaves_its_site_open() {
+    Cluster::with_routers("api: {rule: 'Host(`shop`) && PathRegexp(`^/(?!x)`)', service: s}")
+        .check("http://shop/", "shop");
+}
+
+#[test]
+fn invalid_tcp_catch_all_is_closed_only_on_the_entry_points_that_it_lists() {
+    let check = |mistake: &str, is_closed: bool| {
+        let text =
+            format!("tcp: {{routers: {{db: {{rule: HostSNI(`*`), service: db, {mistake}}}}}}}");
+        for node in Cluster::with_file(&text).nodes.iter().flatten() {
+            let routers = node.compiled.snapshot.entry_points["web"].tcp.routers(false);
+            assert_eq!(routers.count(), usize::from(is_closed), "{mistake}");
+        }
+    };
+    check("listen: office", false);
+    check("entryPoints: {name: office}", false);
+    check("entryPoints: [web], colour: red", true);
+}
+
+#[test]
+fn closed_tcp_router_hides_no_https_router_that_names_its_hostname() {
+    let hidden = |hostname: &str| {
+        let cluster = Cluster::with_file(&format!(
+            "http: {{routers: {{any: {{rule: HostRegexp(`.+`), service: s, tls: {{}}}}}}}}
+tcp: {{routers: {{ssh: {{rule: HostSNI(`{hostname}`), service: gone, tls: {{}}}}}}}}"
+        ));
+        Vec::from_iter(
+            cluster.control_node().closed_routes.0.values().flatten().map(ToString::to_string),
+        )
+    };
+    assert_eq!(hidden("shop"), [""; 0]);
+    assert_eq!(hidden("other"), ["any@file"]);
 }

@@ -15,6 +15,7 @@ use routing::{provider_of, qualify, split_name};
 use super::ClaimInput;
 use crate::aggregate::{Claimant, MergedConfig, ObjectId};
 use crate::broken_text::{find_rules, is_tcp_rule, scan_rule, without_comments, words};
+use crate::evaluate::rule_typos::is_typo_of;
 
 /// What the text of an HTTP or TCP router says about its requests.
 pub(super) struct WrittenRouter<'a> {
@@ -99,7 +100,8 @@ impl<'a> WrittenRouter<'a> {
             schemes: vec![needs_tls || router.tls.is_some() && parent_refs.is_empty()],
             tls_entry_points: tls_entry_points(input, is_tcp),
             has_lost_priority: false,
-            lists_checks: false,
+            lists_checks: lists_checks(&RouterView::from(&router))
+                || input.merged.router(id).is_some_and(|it| lists_checks(&it)),
             source: update.locations.source_of(id.kind, name),
             file_hosts: Arc::default(),
             router: Router { entry_points, parent_refs, observability: None, ..router },
@@ -139,8 +141,11 @@ impl<'a> WrittenRouter<'a> {
         place: SourceLocation,
     ) -> Self {
         let is_tcp = is_tcp_rule(rule);
+        // With a guard, the router would take its paths from a site whose rule is longer.
+        let guard = context.lists_checks.then(|| MergedConfig::UNREADABLE_GUARD.to_owned());
         let router = Router {
             rule: rule.to_owned(),
+            middlewares: Vec::from_iter(guard),
             entry_points: context.entry_points.clone(),
             priority: context.lowest_priority,
             ..Router::default()
@@ -229,6 +234,10 @@ pub(super) fn match_of_tcp(router: &TcpRouter) -> Router {
     Router { entry_points, rule, rule_syntax, priority, tls, ..Router::default() }
 }
 
+fn lists_checks(router: &RouterView<'_>) -> bool {
+    !router.middlewares.is_empty() || router.tls_options.is_some_and(|options| !options.is_empty())
+}
+
 /// Such a router works on its other entry points.
 fn routers_with_unknown_entry_points(input: &ClaimInput<'_>) -> BTreeSet<ObjectId> {
     let is_affected = |status, errors: &[routing::compile::CompileError]| {
@@ -263,11 +272,11 @@ fn intended_name<'n>(written: &str, existing: impl Iterator<Item = &'n str>) -> 
     let existing: Vec<&str> = existing.collect();
     let exact = existing.iter().copied().find(|name| *name == written);
     let written = written.to_lowercase();
-    // `internal` and `external` are two names, and so are `http` and `https`.
+    // `internal` and `external` are two names, and so are `web1` and `web2`.
     let is_typo = |name: &&str| {
         let name = name.to_lowercase();
-        let is_scheme = |it: &str| ["http", "https"].contains(&it);
-        suggest::is_within_edits(&written, &name, 1) && !(is_scheme(&written) && is_scheme(&name))
+        let is_pair = |pair: &[&str; 2]| pair.contains(&&*written) && pair.contains(&&*name);
+        is_typo_of(&written, &name) && (written == name || !NAME_PAIRS.iter().any(is_pair))
     };
     exact.or_else(|| suggest::nearest(&written, existing).filter(is_typo)).map(str::to_owned)
 }
@@ -291,3 +300,6 @@ fn tls_entry_points(input: &ClaimInput<'_>, is_tcp: bool) -> Vec<String> {
         .map(|(name, _)| name.clone())
         .collect()
 }
+
+/// Common names of entry points that differ by one letter.
+const NAME_PAIRS: [[&str; 2]; 2] = [["http", "https"], ["lan", "wan"]];

@@ -100,7 +100,7 @@ impl Nodes {
         let (control, update) = self.control.take().zip(self.update.take()).expect("a run");
         let record = ObjectsRecord::new(&control, &update);
         self.restored =
-            RestoredObjects::new("file".into(), &self.sources.configuration("file"), record);
+            RestoredObjects::new("file".into(), self.sources.merge_last_good("file"), record);
         self.edit(&[], expected)
     }
 }

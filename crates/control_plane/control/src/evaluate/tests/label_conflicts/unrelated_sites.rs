@@ -90,3 +90,13 @@ fn copied_label_publishes_no_container_under_its_default_rule() {
         &["b [] [b]", "web [] [a]"],
     );
 }
+
+#[test]
+fn broken_rule_closes_no_container_that_had_its_name() {
+    let broken = web("staging", "http.routers.web.rule=Host('staging')");
+    let mut cluster = Cluster::new();
+    cluster.check(&[web("shop", "")], &["web [] [shop]"]);
+    cluster.check(&[broken, web("shop", "")], &["web~shop [] [shop]"]);
+    let index = &cluster.evaluated().compiled.snapshot.entry_points["web"].http;
+    assert!(index.first_for_host("web").is_some_and(|router| !router.route.is_closed()));
+}

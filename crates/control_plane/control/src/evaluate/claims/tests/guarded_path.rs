@@ -1,0 +1,70 @@
+//! Combines sites, guarded routers, mistakes and earlier versions. No mistake may give the guarded
+//! path to the public site.
+
+use super::Cluster;
+
+#[test]
+fn mistake_in_a_guarded_router_never_opens_its_path() {
+    for (site, neighbor) in SITE_RULES.into_iter().flat_map(|it| NEIGHBORS.map(|other| (it, other)))
+    {
+        let others = format!(
+            "http: {{routers: {{site: {{rule: '{site}', service: s}}, {neighbor}}}, \
+             middlewares: {{office: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}}}"
+        );
+        for selector in SELECTORS {
+            let (valid, older) = (guarded_router(selector), guarded_router("PathPrefix(`/old`)"));
+            check(&others, &[&valid], &["admin"]);
+            for (from, to) in MISTAKES.into_iter().filter(|(from, _)| valid.contains(from)) {
+                let broken = valid.replace(from, to);
+                check(&others, &[&broken], &["closed"]);
+                check(&others, &[&valid, &broken], &["closed", "admin"]);
+                check(&others, &[&older, &broken], &["closed"]);
+            }
+            // A file with a syntax error keeps its last known good content, if it has one.
+            check(&others, &[&format!("{valid} stray: [")], &["closed"]);
+        }
+    }
+}
+
+/// Writes these versions of the guarded router in turn.
+#[track_caller]
+fn check(others: &str, versions: &[&str], allowed: &[&str]) {
+    let mut cluster = Cluster::default();
+    for &text in versions {
+        cluster.write_files(&[("others.yml", others), ("test.yml", text)]);
+    }
+    let outcomes = cluster.outcomes("http://a/admin");
+    assert!(outcomes.iter().all(|it| allowed.contains(it)), "{outcomes:?}: {others} {versions:#?}");
+    cluster.check("http://shop/admin", "shop");
+}
+
+fn guarded_router(selector: &str) -> String {
+    format!(
+        "http:\n  routers:\n    admin:\n      rule: Host(`a`) && {selector}\n      \
+         middlewares: [office]\n      service: s\n"
+    )
+}
+
+/// The second is longer than the guarded router's rule, and so precedes it.
+const SITE_RULES: [&str; 2] = [
+    "Host(`a`)",
+    "Host(`a`) || Host(`www.a`) || Host(`an-alias.example.org`) || Host(`another-alias.example.org`)",
+];
+const NEIGHBORS: [&str; 2] = [
+    "",
+    "lan: {rule: 'Host(`a`) && PathPrefix(`/admin`) && (ClientIP(`10.0.0.0/8`) || ClientIP(`::2`))', service: s}",
+];
+const SELECTORS: [&str; 4] = [
+    "PathPrefix(`/admin`)",
+    "PathRegexp(`^/admin`)",
+    "(Path(`/other`) || PathRegexp(`^/admin`))",
+    "!ClientIP(`192.168.0.0/16`)",
+];
+const MISTAKES: [(&str, &str); 6] = [
+    ("`a`", "'a'"),
+    ("&&", "&"),
+    ("`/admin`", "'/admin'"),
+    ("`/admin`", "``"),
+    ("^/admin", "^/admin(?!/help)"),
+    ("/16", "/61"),
+];
