@@ -27,6 +27,28 @@ pub(super) fn map_path_matcher(matcher: &str, argument: &str, rewrite: &PathRewr
     }
 }
 
+impl PathRewrite {
+    /// Splits the removal of a prefix into the paths that have a slash after it, and the rewrite
+    /// of all others, which Ferrovia gives one. Returns `None` for other rewrites.
+    pub(crate) fn split_by_leading_slash(&self) -> Option<(Condition, PathRewrite)> {
+        let mut others = self.clone();
+        let (Self::Swapped { from, to } | Self::SwappedAnyCase { from, to }) = &mut others else {
+            return None;
+        };
+        if from.is_empty() || !to.is_empty() {
+            return None;
+        }
+        to.push('/');
+        let ignores_case =
+            matches!(self, Self::SwappedAnyCase { .. }) && from.contains(char::is_alphabetic);
+        let has_slash = match ignores_case {
+            true => Condition::from_matcher("PathRegexp", format!("(?i)^{}/", escape_regex(from))),
+            false => Condition::from_matcher("PathPrefix", format!("{from}/")),
+        };
+        Some((has_slash, others))
+    }
+}
+
 impl Condition {
     /// Returns `true` if the condition tests more of the path than a literal prefix.
     pub(crate) fn tests_path_end(&self) -> bool {

@@ -9,7 +9,7 @@ use crate::haproxy::access_heuristics::is_protocol_detection;
 use crate::haproxy::acl_match_args::AclComparison;
 use crate::haproxy::acl_patterns::{
     PathState, base_condition, decoded_path_condition, host_condition, ip_condition,
-    list_element_regex, parameter_condition, path_condition, raw_host_condition,
+    list_element_regex, parameter_condition, path_condition, raw_host_condition, url_condition,
 };
 use crate::haproxy::bind::BindAddress;
 use crate::haproxy::client_address::SrcAddress;
@@ -253,8 +253,8 @@ impl<'a> AclContext<'a> {
             let case = match (&condition, sample.name.as_str()) {
                 (None, _) => "",
                 _ if sample.is_decoded() => " for paths with %2F or another reserved escape",
-                (_, "url_param") => " with this pattern, for values with % or +",
-                (_, "path" | "pathq" | "url" | "base") => " with this pattern, for paths with %",
+                (_, "url_param") => " with this pattern for values with % or +",
+                (_, "path" | "pathq" | "url" | "base") => " with these escapes",
                 _ => "",
             };
             self.facts.first_unsupported.get_or_insert_with(|| format!("{first}{case}"));
@@ -376,7 +376,7 @@ impl<'a> AclContext<'a> {
                 "beg" if !value.contains('?') => path_condition(value, test, path_state),
                 _ if self.rewrites_path || sample.is_decoded() || value.contains("://") => None,
                 "dir" | "dom" => None,
-                _ => Some(Condition::from_matcher("URIRegexp", test.to_regex(value)?)),
+                _ => url_condition(value, test),
             }),
             "base" if !self.bind.is_tcp => each(&|value| base_condition(value, test, path_state)),
             "method" if ["", "str"].contains(&test.method.as_str()) => {

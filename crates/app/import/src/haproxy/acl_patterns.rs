@@ -1,8 +1,10 @@
 //! Converts ACL patterns to matchers for hosts, paths and list-valued headers.
 
-use crate::condition::{Condition, escape_regex};
+use crate::condition::{Condition, UnknownCondition, escape_regex};
 use crate::haproxy::acl_match_args::AclComparison;
-use crate::haproxy::encoded_patterns::{RESERVED, TargetPart, decode_regex, unless_encoded};
+use crate::haproxy::encoded_patterns::{
+    RESERVED, TargetPart, decode_regex, has_encoded_path, normalize_escapes, unless_encoded,
+};
 use crate::ip_allowlist::parse_ip_range;
 use crate::ip_family::covers_ipv4_mapped;
 
@@ -61,31 +63,33 @@ pub(super) fn path_condition(
         Some(decoded) => return Some(Condition::from_matcher("PathRegexp", decoded)),
         None => {}
     }
-    let mut is_encoded = Condition::from_matcher("URIRegexp", "^[^?]*%");
-    if state == PathState::AsSent {
-        if let Some(exact) = sent_path_condition(value, test) {
-            return Some(exact);
-        }
-        // What matches the path also matches the path with its query, unless it needs the end.
-        if !raw.contains('$') && !raw.contains(r"\z") {
-            is_encoded = is_encoded.and(&Condition::from_matcher("URIRegexp", &raw));
-        }
-    }
-    Some(unless_encoded(&Condition::from_matcher("PathRegexp", raw), &is_encoded))
+    let is_uncertain = match normalize_escapes(&raw) {
+        Some(normalized) => match decode_regex(&normalized, TargetPart::Path) {
+            // A path with `..` may have been sent as `%2e%2e`.
+            Some(decoded) => Condition::from_matcher("PathRegexp", decoded),
+            // The bytes are not UTF-8. A match in the path is one in the URI, unless it needs the end.
+            None if state == PathState::AsSent && !raw.contains('$') && !raw.contains(r"\z") => {
+                Condition::from_matcher("URIRegexp", normalized)
+            }
+            None => has_encoded_path(),
+        },
+        None => has_encoded_path(),
+    };
+    Some(unless_encoded(&Condition::from_matcher("PathRegexp", raw), &is_uncertain))
 }
 
-/// Compares a literal with the path as the client sent it. Returns `None` for other patterns.
-fn sent_path_condition(value: &str, test: &AclComparison) -> Option<Condition> {
-    let (start, end) = match test.method.as_str() {
-        _ if value.contains('?') => return None,
-        "" | "str" => ("^", r"(\?|$)"),
-        "beg" => ("^", ""),
-        "end" => ("^[^?]*", r"(\?|$)"),
-        "sub" => ("^[^?]*", ""),
-        _ => return None,
+/// Converts a pattern for the raw path and query. Only the escapes of the path are normalized.
+pub(super) fn url_condition(value: &str, test: &AclComparison) -> Option<Condition> {
+    let raw = test.to_regex(value)?;
+    let unknown = Condition::Unknown(UnknownCondition::Other);
+    let in_path = match normalize_escapes(&raw) {
+        Some(normalized) if normalized.eq_ignore_ascii_case(&raw) => {
+            Condition::from_matcher("URIRegexp", normalized)
+        }
+        Some(normalized) => Condition::from_matcher("URIRegexp", normalized).and(&unknown),
+        None => has_encoded_path().and(&unknown),
     };
-    let (flags, text) = (if test.ignores_case { "(?i)" } else { "" }, escape_regex(value));
-    Some(Condition::from_matcher("URIRegexp", format!("{flags}{start}{text}{end}")))
+    Some(Condition::any([Condition::from_matcher("URIRegexp", raw), in_path]))
 }
 
 /// Converts a pattern that needs no decoding.

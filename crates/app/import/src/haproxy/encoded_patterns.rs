@@ -1,7 +1,7 @@
 //! The patterns with `%` or `+` that keep their meaning in a rule.
 //!
 //! HAProxy compares the path and the query as the client sent them, and rules compare them decoded.
-//! This is an allowlist. Any other pattern is known only for requests that have nothing to decode.
+//! This is an allowlist. Any other pattern is unknown for the requests whose spelling may decide it.
 
 use std::sync::LazyLock;
 
@@ -22,13 +22,25 @@ pub(super) enum TargetPart {
 /// Converts a regex for the raw text to one for the text that rules see. Returns `None` unless each
 /// `%` and `+` that it matches has a known form.
 pub(super) fn decode_regex(regex: &str, part: TargetPart) -> Option<String> {
-    let (mut decoded, mut copied) = (String::new(), 0);
-    for token in TOKENS.find_iter(regex) {
-        decoded.push_str(&regex[copied..token.start()]);
-        decoded.push_str(&decode_token(token.as_str(), part)?);
-        copied = token.end();
-    }
-    Some(decoded + &regex[copied..])
+    replace_tokens(regex, |token| decode_token(token, part))
+}
+
+/// Spells the escapes of a regex as Ferrovia spells those of a path before any rule sees it: in
+/// uppercase, or decoded for unreserved characters. Returns `None` unless all escapes are whole.
+pub(super) fn normalize_escapes(regex: &str) -> Option<String> {
+    let spell = |byte: u8| match is_unreserved(byte) {
+        true => escape_regex(&char::from(byte).to_string()),
+        false => format!("%{byte:02X}"),
+    };
+    replace_tokens(regex, |token| match token.starts_with('%') {
+        true => Some(parse_escapes(token)?.into_iter().map(spell).collect()),
+        false => decode_token(token, TargetPart::Path),
+    })
+}
+
+/// Matches the requests with an escape in their path.
+pub(super) fn has_encoded_path() -> Condition {
+    Condition::from_matcher("URIRegexp", "^[^?]*%")
 }
 
 /// Returns a condition that is `matcher` for requests with nothing to decode, and unknown for those
@@ -36,6 +48,16 @@ pub(super) fn decode_regex(regex: &str, part: TargetPart) -> Option<String> {
 pub(super) fn unless_encoded(matcher: &Condition, is_encoded: &Condition) -> Condition {
     let unknown = Condition::Unknown(UnknownCondition::Other);
     Condition::any([matcher.and(&is_encoded.clone().negate()), is_encoded.and(&unknown)])
+}
+
+fn replace_tokens(regex: &str, replace: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let (mut replaced, mut copied) = (String::new(), 0);
+    for token in TOKENS.find_iter(regex) {
+        replaced.push_str(&regex[copied..token.start()]);
+        replaced.push_str(&replace(token.as_str())?);
+        copied = token.end();
+    }
+    Some(replaced + &regex[copied..])
 }
 
 fn decode_token(token: &str, part: TargetPart) -> Option<String> {
@@ -53,14 +75,9 @@ fn decode_token(token: &str, part: TargetPart) -> Option<String> {
 }
 
 /// Decodes whole escapes of UTF-8 text. Rules cannot tell `%2e` from a dot, so the escapes of
-/// unreserved characters are not known: a rule against them must not match every dot.
+/// unreserved characters are not known.
 fn decode_escapes(escapes: &str, part: TargetPart) -> Option<String> {
-    let is_unreserved = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
-    let bytes = util::percent::decode_strict(escapes.as_bytes()).ok()?;
-    let is_repeated = escapes.ends_with(['*', '+', '?', '{']);
-    if is_repeated || bytes.iter().any(is_unreserved) {
-        return None;
-    }
+    let bytes = parse_escapes(escapes).filter(|bytes| !bytes.iter().copied().any(is_unreserved))?;
     let literal = |character: char| match character {
         _ if part == TargetPart::Path && RESERVED.contains(character) => {
             format!("%{:02X}", u32::from(character))
@@ -69,6 +86,17 @@ fn decode_escapes(escapes: &str, part: TargetPart) -> Option<String> {
         _ => escape_regex(&character.to_string()),
     };
     Some(std::str::from_utf8(&bytes).ok()?.chars().map(literal).collect())
+}
+
+/// Returns the bytes of a run of escapes, unless it is incomplete or a quantifier follows it.
+fn parse_escapes(escapes: &str) -> Option<Vec<u8>> {
+    let is_repeated = escapes.ends_with(['*', '+', '?', '{']);
+    let bytes = util::percent::decode_strict(escapes.as_bytes()).ok()?;
+    (!is_repeated).then(|| bytes.into_owned())
+}
+
+fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
 }
 
 /// The characters whose escapes rules see in a path.

@@ -96,8 +96,7 @@ fn haproxy_pattern_with_escapes_matches_the_decoded_request() {
         ("path_beg /a%20b", "PathRegexp(`^/a b`)"),
         ("path /caf%C3%A9", "PathRegexp(`^/café$`)"),
         ("path_sub %2f", "PathRegexp(`%2F`)"),
-        ("path_sub -i %2e", "URIRegexp(`(?i)^[^?]*%2e`)"),
-        ("path_end %c0", r"URIRegexp(`^[^?]*%c0(\?|$)`)"),
+        ("url_sub %2f", "URIRegexp(`%2f`) || URIRegexp(`%2F`)"),
         ("path_reg a%0d|%7C", r"PathRegexp(`a\x0d|\|`)"),
         ("path_beg /a%2Fb", "PathRegexp(`^/a%2Fb`)"),
         ("url_param(q) a+b%2Fc", "Query(`q`, `a b/c`)"),
@@ -116,7 +115,20 @@ fn haproxy_pattern_without_a_known_form_fails_closed_for_encoded_requests() {
             .is_closed_by(4)
             .has(&["|| URIRegexp(`[?&;]q=[^&;]*[%+]`)", "service: b"]);
     }
-    haproxy("http-request set-path /a%[path]\n http-request deny if { path_sub %2e }")
+    for (acl, may_match) in [
+        ("path_sub %2e%2e", r"PathRegexp(`\.\.`)"),
+        ("url_sub %2e%2e", r"URIRegexp(`\.\.`)"),
+        ("path_sub %c0%af", "URIRegexp(`%C0%AF`)"),
+        ("path_end %c0%af", "URIRegexp(`^[^?]*%`)"),
+        ("url_reg %2[ef]", "URIRegexp(`^[^?]*%`)"),
+    ] {
+        haproxy(&format!("http-request deny if {{ {acl} }}")).is_closed_by(4).has(&[
+            may_match,
+            "[refused]",
+            "service: b",
+        ]);
+    }
+    haproxy("http-request set-path /a%[path]\n http-request deny if { path_sub %c0 }")
         .is_closed_by(5)
         .has(&["URIRegexp(`^[^?]*%`)", "service: b"]);
 }

@@ -307,13 +307,13 @@ fn path_info_cannot_bypass_a_script_denial_with_imported_caddy_try_files() {
 #[test]
 fn imported_haproxy_rules_hold_for_escapes_and_pluses() {
     let text = "listen in\n mode http\n bind 127.0.0.1:PORT
-        http-request deny if { path_sub -i %2e }
+        http-request deny if { path_sub -i %2e%2e %c0%af }
         http-request deny if { path /q } !{ url_param(q) -m reg ^[^+]*$ }
         server a APP\n";
     let site = Site::start("haproxy.cfg", text, 1);
-    let statuses = |targets: [&str; 3]| targets.map(|target| site.get(target).status);
-    assert_eq!(statuses(["/a%2Eb", "/q?q=a+b", "/q"]), [403; 3]);
-    assert_eq!(statuses(["/a.b%20c?d=%2e", "/q?q=ab", "/q?q=ab&r=a+b"]), [200; 3]);
+    let statuses = |targets: [&str; 4]| targets.map(|target| site.get(target).status);
+    assert_eq!(statuses(["/a%2E%2eb", "/a%c0%af", "/q?q=a+b", "/q"]), [403; 4]);
+    assert_eq!(statuses(["/a.b%20c", "/a?b=%2e%2e", "/q?q=ab", "/q?q=ab&r=a+b"]), [200; 4]);
 }
 
 #[test]
