@@ -18,7 +18,9 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLo
 use std::time::Duration;
 
 use notify::event::{AccessKind, AccessMode, ModifyKind, RemoveKind, RenameMode};
-use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher};
+use notify::{
+    Event, EventHandler, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher,
+};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -113,7 +115,7 @@ impl FileWatcher {
             // If the channel is full, a wakeup is already pending.
             let _ = sender.try_send(());
         };
-        match notify::recommended_watcher(on_event) {
+        match start_watcher(on_event) {
             Ok(watcher) => {
                 let next_poll_at = Instant::now() + POLL_INTERVAL;
                 Self { events, watcher: Some(watcher), next_poll_at, ..polling }
@@ -222,7 +224,7 @@ impl FileWatcher {
 impl WatchedPaths {
     /// Records an event. Returns `true` if it is relevant.
     fn record_event(&mut self, event: &Event) -> bool {
-        if !is_change(event.kind) || !self.entries.matches_event(event) {
+        if !self.entries.matches_event(event) {
             return false;
         }
         if is_watch_lost(event) {
@@ -232,14 +234,16 @@ impl WatchedPaths {
     }
 }
 
-/// Returns `true` for events that indicate a change. Reads must not count, or reloads would loop. A
-/// write counts when the file is closed.
-fn is_change(kind: EventKind) -> bool {
-    match kind {
-        EventKind::Access(access) => access == AccessKind::Close(AccessMode::Write),
-        EventKind::Modify(ModifyKind::Data(_)) => false,
-        _ => true,
-    }
+/// Starts a watcher that asks the kernel only for events that indicate a change. A write counts when
+/// the file is closed. Reads must not count, or reloads would loop. Dropping the others afterward
+/// would wake the watcher's thread for each write to a log in the same directory.
+fn start_watcher(handler: impl EventHandler) -> notify::Result<RecommendedWatcher> {
+    let changes = EventKindMask::CREATE
+        | EventKindMask::REMOVE
+        | EventKindMask::MODIFY_META
+        | EventKindMask::MODIFY_NAME
+        | EventKindMask::ACCESS_CLOSE;
+    RecommendedWatcher::new(handler, notify::Config::default().with_event_kinds(changes))
 }
 
 /// Returns `true` for the events that complete a write: close and rename.
@@ -296,8 +300,6 @@ const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(2);
 mod tests {
     use std::fs;
 
-    use notify::event::DataChange;
-
     use super::*;
     use testkit::temp_dir::TempDir;
 
@@ -352,7 +354,22 @@ mod tests {
     }
 
     #[test]
-    fn watcher_wakes_only_on_close_after_write_or_removal_of_a_watched_file() {
+    fn reads_and_unfinished_writes_cause_no_event() {
+        let folder = TempDir::create("files").expect("a folder");
+        let (log_path, marker) = (folder.0.join("access.log"), folder.0.join("marker"));
+        let mut log = fs::File::create(&log_path).expect("a file");
+        let (sender, events) = std::sync::mpsc::channel();
+        let mut watcher = start_watcher(sender).expect("a watcher");
+        watch(&mut watcher, &folder.0).expect("a watch");
+        std::io::Write::write_all(&mut log, b"a line").expect("a write");
+        fs::read(&log_path).expect("a read");
+        fs::create_dir(&marker).expect("a directory");
+        let first = events.recv().expect("a running watcher").expect("an event");
+        assert_eq!(first.paths, [marker]);
+    }
+
+    #[test]
+    fn watcher_wakes_only_for_a_watched_file() {
         let folder = TempDir::create("files").expect("a folder");
         let file = folder.0.join("a.yml");
         let mut sight =
@@ -361,10 +378,7 @@ mod tests {
             let event = Event::new(kind).add_path(folder.0.join(name));
             assert_eq!(sight.record_event(&event), expected, "{event:?}");
         };
-        let begun = EventKind::Modify(ModifyKind::Data(DataChange::Any));
         let closed = |mode| EventKind::Access(AccessKind::Close(mode));
-        check(begun, "a.yml", false);
-        check(closed(AccessMode::Read), "a.yml", false);
         check(closed(AccessMode::Write), "a.yml", true);
         check(closed(AccessMode::Write), "access.log", false);
         check(EventKind::Remove(RemoveKind::File), "a.yml", true);
