@@ -48,7 +48,9 @@ pub fn describes_request(name: &HeaderName) -> bool {
         "x-original-uri",
         "x-original-url",
     ];
-    NAMES.iter().any(|known| header_list::is_alias(known, name))
+    let name = name.as_str();
+    // Most headers pay only for the first check.
+    name.starts_with(['f', 'x']) && NAMES.iter().any(|known| header_list::is_alias(known, name))
 }
 
 /// Returns `true` if a pattern accepts a name in canonical case, or its alias with hyphens.

@@ -108,8 +108,8 @@ impl Work {
             host_and_path: SmallVec::new(),
             host_length: host.len(),
         });
-        description.host_and_path.extend(host);
-        description.host_and_path.extend(truncate(request.path().as_bytes()));
+        description.host_and_path.extend_from_slice_copy(host);
+        description.host_and_path.extend_from_slice_copy(truncate(request.path().as_bytes()));
     }
 
     #[inline]

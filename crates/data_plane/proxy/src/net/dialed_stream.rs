@@ -36,7 +36,8 @@ impl DialedStream {
         Ok(())
     }
 
-    /// Reads into the spare capacity of `buffer`. Zero means EOF.
+    /// Reads into the spare capacity of `buffer`. Zero means EOF. The caller has just polled for
+    /// readiness, which also charges the task's budget, so this tries to read first.
     #[inline]
     pub(super) fn poll_read_buf(
         &self,
@@ -44,7 +45,6 @@ impl DialedStream {
         buffer: &mut impl BufMut,
     ) -> Poll<io::Result<usize>> {
         loop {
-            ready!(self.poll_read_ready(context))?;
             let length = buffer.chunk_mut().len();
             let read = self.transfer(Interest::READABLE, length, || self.try_read_buf(buffer));
             match read {
@@ -53,7 +53,7 @@ impl DialedStream {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
                 }
                 Some(read) => return Poll::Ready(read),
-                None => {}
+                None => ready!(self.poll_read_ready(context))?,
             }
         }
     }
@@ -71,11 +71,12 @@ impl DialedStream {
             [one] => Ok(rustix::net::send(&self.0.stream, one, system::NO_SIGNAL)?),
             several => Ok(rustix::io::writev(&self.0.stream, several)?),
         };
+        // The socket is nearly always writable. If it is not, trying makes no system call.
         loop {
-            ready!(self.poll_write_ready(context))?;
             if let Some(written) = self.transfer(Interest::WRITABLE, length, send) {
                 return Poll::Ready(written);
             }
+            ready!(self.poll_write_ready(context))?;
         }
     }
 
@@ -120,6 +121,7 @@ impl AsyncRead for DialedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        ready!(self.poll_read_ready(context))?;
         self.poll_read_buf(context, buffer).map_ok(drop)
     }
 }

@@ -188,11 +188,17 @@ fn pick_pinned(
 
 /// Returns `true` if a request has connection-based credentials. Only an authentication server gets
 /// those in `Proxy-Authorization`.
+#[inline]
 pub(crate) fn has_connection_credentials(headers: &HeaderList) -> bool {
-    let is_connection_auth = |value: &HeaderValue| codec::is_connection_auth(value.as_bytes());
-    headers.get_all(AUTHORIZATION).any(is_connection_auth)
-        || headers.contains_key(PROXY_AUTHORIZATION)
-            && headers.get_all(PROXY_AUTHORIZATION).any(is_connection_auth)
+    let has_credentials =
+        headers.contains_key(AUTHORIZATION) || headers.contains_key(PROXY_AUTHORIZATION);
+    has_credentials && are_credentials_connection_based(headers)
+}
+
+#[inline(never)]
+fn are_credentials_connection_based(headers: &HeaderList) -> bool {
+    let mut values = headers.get_all(AUTHORIZATION).chain(headers.get_all(PROXY_AUTHORIZATION));
+    values.any(|value| codec::is_connection_auth(value.as_bytes()))
 }
 
 /// Returns `true` if a response challenges for connection-based authentication.
