@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
@@ -269,11 +270,11 @@ impl MockKubernetes {
                 let object = json!({"kind": "Status", "code": 410});
                 return writeln!(stream, "{}", json!({"type": "ERROR", "object": object}));
             }
-            let is_wanted = |(version, (kind, id), _): &&(u64, Id, Value)| {
-                *version > seen && *kind == plural && id.starts_with(&scope)
-            };
+            let is_wanted =
+                |(_, (kind, id), _): &&(u64, Id, Value)| *kind == plural && id.starts_with(&scope);
+            let seen_count = state.events.partition_point(|(version, ..)| *version <= seen);
             let mut news = String::new();
-            for (_, _, event) in state.events.iter().filter(is_wanted) {
+            for (_, _, event) in state.events[seen_count..].iter().filter(is_wanted) {
                 news.push_str(&format!("{event}\n"));
             }
             seen = state.resource_version;
@@ -318,9 +319,8 @@ impl ApiServerState {
     fn list(&self, plural: &str, scope: &str, query: &str) -> (u16, Value) {
         let after = query.split('&').find_map(|part| part.strip_prefix("continue="));
         let after = after.unwrap_or_default().replace("%2F", "/").replace("%2D", "-");
-        let objects = self.objects.iter().filter(|((kind, id), _)| {
-            kind == plural && id.starts_with(scope) && id.as_str() > after.as_str()
-        });
+        let objects = self.objects.range((Excluded((plural.to_owned(), after)), Unbounded));
+        let objects = objects.filter(|((kind, id), _)| kind == plural && id.starts_with(scope));
         let mut items: Vec<(&String, &Value)> =
             objects.map(|((_, id), object)| (id, object)).take(PAGE_LENGTH + 1).collect();
         if !query.contains("limit=") {

@@ -1,7 +1,15 @@
 //! Measures how providers, commands and API lists grow with the number of sites
 //! (`cargo xtask bench growth`).
 
+mod catalogs;
+mod files;
+mod key_values;
+mod kubernetes;
+mod polled_apis;
+mod sites;
 mod sources;
+mod versioned_server;
+mod zookeeper_mock;
 
 use std::path::Path;
 use std::thread::sleep;
@@ -9,10 +17,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use testkit::client::RawClientConnection;
+use testkit::ports::ReservedPort;
 use testkit::proxy_process::{ProxyProcess, isolated_command};
 use testkit::wait::wait_for;
 
-use self::sources::{Sites, Source, site_hostname};
+use self::sites::Sites;
+use self::sources::Source;
 use super::action_cost::{RUNS, TIMEOUT, median_cpu_millis, wait_until_idle};
 use super::results::median;
 use crate::cli_args::Options;
@@ -26,7 +36,8 @@ Prints the CPU time of one change, and of one API request, among N sites and amo
 many. For commands, it prints the elapsed time.
 
   --peers  ferrovia, traefik or both (the default)
-  --only   file (with the API and the commands), certificates, docker, consulCatalog
+  --only   file (with the API and the commands), certificates, or the key of another provider,
+           such as docker or kubernetesCRD
   --sites  N; default 1000
 ";
 
@@ -37,7 +48,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     let peers = [ProxyKind::Ferrovia, ProxyKind::Traefik];
     let peers = options.take_list("--peers", "proxy", &peers, |peer, name| peer.name() == name)?;
     let sources =
-        options.take_list("--only", "source", &Source::ALL, |it, name| it.name() == name)?;
+        options.take_list("--only", "source", &sources::ALL, |it, name| it.name == name)?;
     let count = options.take_number("--sites", 1000, 100_000)?;
     let ferrovia = options.take_path("--ferrovia")?;
     options.finish()?;
@@ -50,11 +61,10 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     println!("|---|---|--:|--:|--:|");
     for source in sources {
         let mut rows = Vec::new();
-        // Traefik inspects each container and watches the catalog in ways that the mocks lack.
         let is_measured =
-            |it: &&InstalledProxy| it.proxy_kind == ProxyKind::Ferrovia || source.is_file();
+            |it: &&InstalledProxy| it.proxy_kind == ProxyKind::Ferrovia || source.serves_traefik;
         for proxy in installed.iter().filter(is_measured) {
-            let measure = |count| measure(proxy, source, count).context(source.name());
+            let measure = |count| measure(proxy, source, count).context(source.name);
             let timings = measure(count)?.into_iter().zip(measure(10 * count)?);
             rows.extend(
                 timings.map(|((work, few), (_, many))| (work, proxy.proxy_kind.name(), few, many)),
@@ -70,7 +80,16 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
 
 fn measure(installed: &InstalledProxy, source: Source, count: u64) -> Result<Vec<Timing>> {
     let fixture = ProxyFixture::create("growth")?;
-    let sites = Sites::create(&fixture, source, count)?;
+    let upstream = ReservedPort::reserve()?;
+    let sites = Sites { count, upstream: upstream.address() };
+    let running = (source.start)(&fixture, sites)?;
+    let provider = match running.settings.is_null() {
+        true => String::new(),
+        false => format!("  {}: {}\n", source.name, running.settings),
+    };
+    let entry_points = format!("  web: {{address: \"{}\"}}\n", fixture.web_address());
+    let metrics = "metrics: {prometheus: {addRoutersLabels: true}}";
+    fixture.write_static_with_providers(&entry_points, &provider, metrics)?;
     // Nothing listens on the upstream port, so a router that matches responds with 502.
     let is_active = |version: u64| {
         sleep(POLL_INTERVAL);
@@ -79,19 +98,21 @@ fn measure(installed: &InstalledProxy, source: Source, count: u64) -> Result<Vec
     let (program, arguments) = installed.program.0.split_first().context("no program")?;
     let mut command = isolated_command(Path::new(program));
     command.args(arguments).arg(format!("--configFile={}", fixture.static_file().display()));
+    command.envs(running.environment);
     let mut proxy = ProxyProcess::spawn_with_own_state(&mut command, fixture.directory())?;
+    proxy.await_ready(TIMEOUT, || (running.publish)(0).is_ok())?;
     proxy.await_ready(TIMEOUT, || is_active(0))?;
     wait_until_idle(&proxy)?;
     let change = median_cpu_millis(&proxy, |version| {
-        sites.change(version)?;
+        (running.publish)(version)?;
         wait_for("the change", TIMEOUT, || Ok(is_active(version).then_some(())))?;
         wait_until_idle(&proxy)
     })?;
-    let mut timings = vec![(format!("One change: {}", source.name()), change)];
-    if source == Source::File {
+    let mut timings = vec![(format!("One change: {}", source.name), change)];
+    if source.name == "file" {
         let is_ferrovia = installed.proxy_kind == ProxyKind::Ferrovia;
         let own_lists = FERROVIA_LISTS.iter().filter(|_| is_ferrovia);
-        visit_sites(&fixture, &proxy, count)?;
+        visit_sites(&fixture, &proxy, sites)?;
         for path in COMMON_LISTS.iter().chain(own_lists) {
             timings.push((format!("`GET {path}`"), measure_list(&fixture, &proxy, path)?));
         }
@@ -100,13 +121,17 @@ fn measure(installed: &InstalledProxy, source: Source, count: u64) -> Result<Vec
             timings.push((format!("`ferrovia {}`", arguments[0]), time));
         }
     }
+    if source.name == "certificates" {
+        let time = measure_list(&fixture, &proxy, "/api/certificates")?;
+        timings.push(("`GET /api/certificates`".to_owned(), time));
+    }
     Ok(timings)
 }
 
 /// Gives each site metrics and a status.
-fn visit_sites(fixture: &ProxyFixture, proxy: &ProxyProcess, count: u64) -> Result<()> {
-    for number in 1..count {
-        RawClientConnection::connect(fixture.web_address())?.get(&site_hostname(number), "/")?;
+fn visit_sites(fixture: &ProxyFixture, proxy: &ProxyProcess, sites: Sites) -> Result<()> {
+    for site in sites.unchanging() {
+        RawClientConnection::connect(fixture.web_address())?.get(&site.hostname, "/")?;
     }
     wait_until_idle(proxy)
 }
@@ -138,19 +163,31 @@ fn time_command(program: &Path, fixture: &ProxyFixture, arguments: &[&str]) -> R
     Ok(median((0..RUNS).map(time).collect::<Result<_>>()?).unwrap_or_default())
 }
 
-const COMMON_LISTS: [&str; 5] =
-    ["/metrics", "/api/overview", "/api/rawdata", "/api/http/routers", "/api/http/services"];
-const FERROVIA_LISTS: [&str; 6] = [
+const COMMON_LISTS: [&str; 6] = [
+    "/metrics",
+    "/api/overview",
+    "/api/rawdata",
+    "/api/http/middlewares",
+    "/api/http/routers",
+    "/api/http/services",
+];
+const FERROVIA_LISTS: [&str; 12] = [
     "/api/alerts",
     "/api/diagnostics",
     "/api/http/servers",
+    "/api/journal",
+    "/api/notifications",
+    "/api/search?search=site",
     "/api/sites",
+    "/api/status",
     "/api/status/routers",
+    "/api/status/services",
     "/api/traffic/routers",
+    "/api/traffic/services",
 ];
 const COMMANDS: [&[&str]; 4] = [
     &["check"],
-    &["diff", sources::FIRST_VERSION_FILE, "dynamic/sites.yml"],
+    &["diff", files::FIRST_VERSION_FILE, "dynamic/sites.yml"],
     &["explain", "GET", "http://site-1.test/"],
     &["status"],
 ];
