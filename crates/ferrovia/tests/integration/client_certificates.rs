@@ -14,12 +14,14 @@ use crate::client_revocation::Http2Client;
 
 #[test]
 fn public_router_for_the_same_host_does_not_lift_client_certificates() {
+    let directory = TempDir::new("client-certificates");
+    let mut pki = TestPki::new(directory.path());
     for public_rule in [
         "Host(`staff.test`) && Path(`/public`)",
         "Host(`staff.test.`) && Path(`/public`)",
         "Host(`public.test`) && !Host(`staff.test`)",
     ] {
-        let (proxy, _directory) = start(public_rule);
+        let proxy = start(&mut pki, public_rule);
         for server_name in ["staff.test", "staff.test.", "public.test"] {
             for host in ["staff.test", "staff.test."] {
                 let options =
@@ -35,8 +37,25 @@ fn public_router_for_the_same_host_does_not_lift_client_certificates() {
 }
 
 #[test]
+fn router_admits_a_client_with_a_certificate_beside_a_negated_host() {
+    let directory = TempDir::new("client-certificates");
+    let mut pki = TestPki::new(directory.path());
+    let proxy = start(&mut pki, "Host(`public.test`) && !Host(`staff.test`)");
+    let ann = pki.issue("ann").expect("a certificate");
+    let options = TlsOptions {
+        sni: Some("staff.test".to_owned()),
+        client_certificate: Some((ann.certificate.clone(), ann.key.clone_key())),
+        ..TlsOptions::default()
+    };
+    let connection = RawClientConnection::connect_tls(proxy.web(), &options).expect("a connection");
+    let response = connection.expect("a handshake").get("staff.test", "/").expect("a response");
+    assert_eq!(response.status, STAFF_STATUS);
+}
+
+#[test]
 fn scheme_of_an_http2_request_does_not_skip_the_check_of_its_server_name() {
-    let (proxy, _directory) = start("Host(`public.test`)");
+    let directory = TempDir::new("client-certificates");
+    let proxy = start(&mut TestPki::new(directory.path()), "Host(`public.test`)");
     let options = TlsOptions { alpn: vec!["h2".to_owned()], ..TlsOptions::default() };
     let config = Arc::new(client_config(&options).expect("a client configuration"));
     for scheme in ["https", "http"] {
@@ -54,9 +73,8 @@ fn scheme_of_an_http2_request_does_not_skip_the_check_of_its_server_name() {
 }
 
 /// Starts a proxy with a public router, and one for `staff.test` that requires a certificate.
-fn start(public_rule: &str) -> (RunningProxy, TempDir) {
-    let directory = TempDir::new("client-certificates");
-    let ca = TestPki::new(directory.path()).ca_path("ca").expect("a CA");
+fn start(pki: &mut TestPki, public_rule: &str) -> RunningProxy {
+    let ca = pki.ca_path("ca").expect("a CA");
     let client_auth = json!({"caFiles": [ca], "clientAuthType": "RequireAndVerifyClientCert"});
     let routes = json!({
         "http": {
@@ -71,7 +89,7 @@ fn start(public_rule: &str) -> (RunningProxy, TempDir) {
         },
         "tls": {"options": {"mtls": {"clientAuth": client_auth}}},
     });
-    (ferrovia().routes(&format!("{routes:#}")).start(), directory)
+    ferrovia().routes(&format!("{routes:#}")).start()
 }
 
 const PUBLIC_STATUS: u16 = 200;

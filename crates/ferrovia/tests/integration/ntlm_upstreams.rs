@@ -5,11 +5,13 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
+use serde_json::json;
 use testkit::client::RawClientConnection;
 use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
 use testkit::wait::eventually;
 
-use crate::binary::start_proxy;
+use crate::binary::{ferrovia, start_proxy};
+use crate::http3::client::{Client, python};
 
 /// A server that asks for a login in two steps, and then knows the connection.
 fn server() -> SocketAddr {
@@ -115,6 +117,29 @@ fn ntlm_connection_is_pinned_to_its_client_and_upstream() {
             assert_eq!(guarded(&mut client(), "Authorization: none"), 401, "{header}");
         }
     }
+}
+
+#[test]
+fn login_over_http3_holds_only_for_its_connection() {
+    let Some(python) = python() else { return };
+    let routes = format!(
+        "http:
+  routers: {{r: {{rule: 'Host(`one.test`)', service: one, tls: {{}}}}}}
+  services: {{one: {{loadBalancer: {{servers: [{{url: 'http://{}'}}]}}}}}}
+",
+        server()
+    );
+    let site = ferrovia().web(json!({"http3": {}})).routes(&routes).start();
+    let begin = |steps| {
+        let asked = json!({"port": site.web().port(), "name": "one.test", "steps": steps});
+        Client::begin(&python, &asked)
+    };
+    let login = |token: &str| json!({"headers": [["authorization", format!("NTLM {token}")]]});
+    let mut ann = begin(json!([login("hello"), login("ann"), {"pause": true}, {}]));
+    ann.wait_for_pause();
+    assert_eq!(begin(json!([{}])).end()["answers"][0]["status"], 401);
+    ann.go_on();
+    assert_eq!(ann.end()["answers"][3]["body"], "ann");
 }
 
 #[test]
