@@ -30,7 +30,7 @@ pub(super) fn decode_regex(regex: &str, part: TargetPart) -> Option<String> {
 pub(super) fn normalize_escapes(regex: &str) -> Option<String> {
     let spell = |byte: u8| match is_unreserved(byte) {
         true => escape_regex(&char::from(byte).to_string()),
-        false => format!("%{byte:02X}"),
+        false => util::percent::encode_byte(byte).to_owned(),
     };
     replace_tokens(regex, |token| match token.starts_with('%') {
         true => Some(parse_escapes(token)?.into_iter().map(spell).collect()),
@@ -80,7 +80,7 @@ fn decode_escapes(escapes: &str, part: TargetPart) -> Option<String> {
     let bytes = parse_escapes(escapes).filter(|bytes| !bytes.iter().copied().any(is_unreserved))?;
     let literal = |character: char| match character {
         _ if part == TargetPart::Path && RESERVED.contains(character) => {
-            format!("%{:02X}", u32::from(character))
+            util::percent::encode(&character.to_string())
         }
         _ if character.is_ascii_control() => format!(r"\x{:02x}", u32::from(character)),
         _ => escape_regex(&character.to_string()),
