@@ -40,7 +40,7 @@ pub use self::local_sources::{LastGoodSource, LocalSources, UnloadedFile};
 pub use self::pausable_clock::{now, sleep_until};
 pub use self::provider::{
     ConfigFragment, DuplicateNamePolicy, EntryPointsByName, FAIL_CLOSED_SERVICE, Provider,
-    ProviderEq, ProviderFuture, UnmergedProviderConfig,
+    ProviderEq, ProviderFuture, UnmergedProviderConfig, WITHOUT_ADDRESS_SUFFIX,
 };
 pub use self::service_identity::{ObjectOwners, ServiceIdentity};
 pub use self::sources::{

@@ -104,6 +104,9 @@ impl UnmergedProviderConfig {
 /// The service to which the Kubernetes providers send the requests of a route that fails closed.
 pub const FAIL_CLOSED_SERVICE: &str = config::dynamic::Router::FAIL_CLOSED_SERVICE;
 
+/// Ends the name of the absent service to which the routers of a workload without an address lead.
+pub const WITHOUT_ADDRESS_SUFFIX: &str = "~without-address";
+
 /// Entry points by name.
 pub type EntryPointsByName = BTreeMap<String, EntryPoint>;
 

@@ -14,6 +14,7 @@ use config::labels::{
 };
 use config::static_config::DEFAULT_RULE;
 use config::{Diagnostic, SourceLocation};
+use provider_api::WITHOUT_ADDRESS_SUFFIX;
 use serde::Deserialize;
 use template::{Template, TemplateData};
 
@@ -378,7 +379,7 @@ impl DefaultsBuilder<'_> {
             return Err(format!("its service {service:?} is invalid"));
         }
         // The workload has no address, so its service is absent. The plain name could be another's.
-        service.push_str("~without-address");
+        service.push_str(WITHOUT_ADDRESS_SUFFIX);
         Ok(())
     }
 

@@ -501,3 +501,10 @@ fn name_conflict_with_circular_chain_disables_only_the_users_of_that_chain() {
         &["b [headers] [b]"],
     );
 }
+
+#[test]
+fn older_container_without_an_address_takes_no_router_name() {
+    let suffix = provider_api::WITHOUT_ADDRESS_SUFFIX;
+    let labels = format!("http.routers.web.rule=Host(`web`) http.routers.web.service=jobs{suffix}");
+    Cluster::new().check(&[("jobs".to_owned(), labels), web("a", "")], &["web [] [a]"]);
+}

@@ -8,8 +8,8 @@ use config::decode_dynamic::ConfigObjectKind;
 
 use super::definitions::{content, defined_names};
 use super::protocol::{HTTP, PROTOCOLS, TCP};
-use crate::ServiceIdentity;
 use crate::sources::SourceState;
+use crate::{ServiceIdentity, WITHOUT_ADDRESS_SUFFIX};
 
 /// The sources of one delivery, before their conflicts are resolved.
 #[derive(Debug, PartialEq)]
@@ -62,9 +62,20 @@ pub(super) fn list_instances(sources: &ReplicaSources) -> Vec<Instance<'_>> {
     let running = instances.iter().filter(|instance| is_up(instance));
     let running: HashSet<usize> = running.map(|instance| instance.service).collect();
     instances.sort_by_cached_key(|instance| {
-        (instance.is_stopping, running.contains(&instance.service) && !is_up(instance))
+        let yields = !is_up(instance)
+            && (running.contains(&instance.service) || lacks_address(instance.state));
+        (instance.is_stopping, yields)
     });
     instances
+}
+
+/// Returns `true` if a source's routers have no server to lead to. Such a source must not take
+/// their names from another: it is often a worker that shares the labels of its web server.
+fn lacks_address(state: &SourceState) -> bool {
+    PROTOCOLS.into_iter().any(|protocol| {
+        let mut routers = defined_names(state, protocol.router).into_iter();
+        routers.any(|it| protocol.router_view(state, it).service.ends_with(WITHOUT_ADDRESS_SUFFIX))
+    })
 }
 
 /// Numbers the groups of instances that have the same name or the same site.
