@@ -71,6 +71,18 @@ fn datagrams_of_any_size_go_both_ways() {
 }
 
 #[test]
+fn leftover_router_does_not_close_the_working_one() {
+    let (_port, address) = reserve_port();
+    let routes = json!({"udp": {
+        "routers": {"r": {"entryPoints": ["dns"], "service": "s"}, "stale": {"service": "removed"}},
+        "services": {"s": {"loadBalancer": {"servers": [{"address": datagrams("a")}]}}},
+    }});
+    let options = json!({"address": format!("{address}/udp")});
+    let _site = ferrovia().entry_point("dns", options).routes(&routes.to_string()).start();
+    assert_eq!(ask(&client(address), b""), b"a");
+}
+
+#[test]
 fn burst_that_starts_a_session_arrives_whole_and_in_order() {
     let (_site, _port, address) = udp_site(&[datagrams("a")], "30s");
     for client in [(); 5].map(|()| client(address)) {

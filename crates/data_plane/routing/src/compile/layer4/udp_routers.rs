@@ -41,8 +41,8 @@ pub(super) fn build(
                 }
             }
             Err(error) => {
-                // UDP routers have neither guards nor rules, so an absent service always steps aside.
-                if !error.is_absence || (input.fails_closed)(ConfigObjectKind::UdpRouter, name) {
+                // A UDP router is a catch-all without guards, so a broken one closes no other.
+                if (input.fails_closed)(ConfigObjectKind::UdpRouter, name) {
                     let hidden = info.entry_points.iter().filter_map(|it| routes.remove(it));
                     info.hidden_router = hidden.map(|route| Arc::clone(&route.name)).max();
                     info.fails_closed = true;
