@@ -74,9 +74,12 @@ impl RouterIndex {
         let fallbacks = closed.route.fallbacks();
         let is_fallback =
             |it: &IndexedRouter| fallbacks.is_some_and(|all| all.contains(&it.route.name));
-        later.retain(|router| is_later(router) && !is_fallback(router));
+        later.retain(|router| is_later(router));
         later.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
-        later.into_iter().find(|router| !router.rule.is_disjoint(&closed.rule))
+        // A fallback for all its requests leaves none to the routers behind it.
+        let takes_all = |it: &IndexedRouter| is_fallback(it) && it.rule.covers(&closed.rule);
+        let mut reached = later.into_iter().take_while(|router| !takes_all(router));
+        reached.find(|router| !is_fallback(router) && !router.rule.is_disjoint(&closed.rule))
     }
 }
 
