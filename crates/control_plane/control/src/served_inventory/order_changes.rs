@@ -6,6 +6,7 @@ use config::decode_dynamic::ConfigObjectKind as Kind;
 use config::protection::ProtectionModel;
 
 use crate::ControlPlaneState;
+use crate::aggregate::ObjectId;
 use crate::router_summary::is_kubernetes;
 
 /// Describes each request that would skip a guard, each path that would stop being a regex, and each
@@ -31,10 +32,7 @@ pub(super) fn describe_weaker_duplicates(next: &ControlPlaneState) -> Vec<String
     let mut losses = Vec::new();
     for kind in [Kind::Middleware, Kind::TcpMiddleware, Kind::Service, Kind::TlsOptions] {
         for name in evaluated.configuration().names(kind) {
-            let generated = name.strip_suffix("@file").and_then(|name| name.split_once('~'));
-            let Some(first) = generated.map(|(written, _)| format!("{written}@file")) else {
-                continue;
-            };
+            let Some(first) = first_definition(name) else { continue };
             if !model.protection(kind, name).includes(&model.protection(kind, &first)) {
                 losses.push(format!(
                     "{kind} {name:?} would now replace {first:?} for its own file, and lacks its \
@@ -43,5 +41,28 @@ pub(super) fn describe_weaker_duplicates(next: &ControlPlaneState) -> Vec<String
             }
         }
     }
+    // A backup of a file may have an old hostname, and no login yet.
+    let merged = evaluated.merged();
+    let http = merged.routers.keys().map(|name| (Kind::Router, name));
+    let tcp = merged.configuration.tcp.routers.keys().map(|name| (Kind::TcpRouter, name));
+    for (kind, name) in http.chain(tcp) {
+        let Some(first) = first_definition(name) else { continue };
+        let protection = |name: &str| {
+            let router = merged.router(&ObjectId::new(kind, name))?;
+            (!router.is_unreadable).then(|| model.router_protection(name, router))
+        };
+        if protection(name).zip(protection(&first)).is_some_and(|(own, it)| !own.includes(&it)) {
+            losses.push(format!(
+                "{kind} {name:?} would now serve beside {first:?}, and lacks its access control; \
+                 delete or rename it"
+            ));
+        }
+    }
     losses
+}
+
+/// Returns the object that keeps its name, if `name` was generated for a later file's definition.
+fn first_definition(name: &str) -> Option<String> {
+    let (written, _) = name.strip_suffix("@file")?.split_once('~')?;
+    Some(format!("{written}@file"))
 }

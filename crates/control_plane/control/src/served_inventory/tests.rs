@@ -1,5 +1,7 @@
+use provider_api::{ConfigFragment, SourceSet, UnmergedProviderConfig};
+
 use super::*;
-use crate::testing::{built_in_services, parse_static_config, provider_update};
+use crate::testing::{built_in_services, decode_config, parse_static_config, provider_update};
 use crate::{ExportableEvaluation, evaluate};
 
 /// Each router gets a copy per entry point, and the one for `guarded` needs the middleware `m`.
@@ -116,4 +118,51 @@ fn guard_that_only_the_earlier_order_applies_is_reported_lost() {
     };
     assert!(matches!(&circle("login")[..], [loss] if loss.contains("a.test/ skips")));
     assert_eq!(circle(""), [""; 0]);
+}
+
+/// Returns what an upgrade from version 0.2 loses, if each file has these routers.
+fn losses_from_0_2(routers_by_file: &[&str]) -> Vec<String> {
+    let sources = routers_by_file.iter().enumerate().map(|(number, routers)| {
+        let name = format!("{number}.yml");
+        let text = format!(
+            "http:
+  routers: {{{routers}}}
+  services: {{app: {{loadBalancer: {{servers: [{{url: 'http://app'}}]}}}}}}
+  middlewares: {{login: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}"
+        );
+        ConfigFragment { name: name.as_str().into(), content: Ok(decode_config(&text, &name)) }
+    });
+    let delivery = UnmergedProviderConfig { sources: sources.collect(), ..Default::default() };
+    let next = state_of(SourceSet::default().merge("file".into(), delivery));
+    let current = ServedInventory::new(&next);
+    ServedInventory { closes_broken_routers: false, orders_by_namespace: false, ..current }
+        .describe_losses(&next)
+}
+
+const SITE: &str = "entryPoints: [web], rule: Host(`a`), service: app";
+
+#[test]
+fn second_router_of_a_name_is_reported_if_it_lacks_a_guard_of_the_first() {
+    let first = format!("site: {{{SITE}, middlewares: [login]}}");
+    let backup = |middlewares: &str| {
+        format!(
+            "site: {{entryPoints: [web], rule: Host(`old`), service: app, middlewares: [{middlewares}]}}"
+        )
+    };
+    let losses = losses_from_0_2(&[&first, &backup("")]);
+    assert!(matches!(&losses[..], [loss] if loss.contains("site~1@file")), "{losses:?}");
+    assert_eq!(losses_from_0_2(&[&first, &backup("login")]), [""; 0]);
+}
+
+#[test]
+fn router_of_an_absent_container_is_reported_unless_a_twin_takes_its_requests() {
+    for condition in ["Path(`/beta`)", "!ClientIP(`10.0.0.0/8`)"] {
+        let common = format!("entryPoints: [web], rule: 'Host(`a`) && {condition}'");
+        let routers =
+            format!("site: {{{SITE}}}, absent: {{{common}, priority: 100, service: gone@docker}}");
+        let losses = losses_from_0_2(&[&routers]);
+        assert!(matches!(&losses[..], [loss] if loss.contains("absent@file")), "{losses:?}");
+        let with_twin = format!("{routers}, twin: {{{common}, priority: 99, service: app}}");
+        assert_eq!(losses_from_0_2(&[&with_twin]), [""; 0], "{condition}");
+    }
 }
