@@ -8,7 +8,8 @@
 //! - Visitors: `visitor_log.rs` classifies requests, and `visitor_signal.rs` weighs them
 //! - Checks: `check_history.rs`
 //! - One server among its siblings: `server_history.rs`
-//! - Requests without a response: `waits.rs` calls for a check; `silence.rs` covers what none finds
+//! - Requests without a response: `waits.rs` calls for a check. Where none can help, `silence.rs`
+//!   judges the abandoned ones, and [`VisitorLog::is_hanging`] those that still wait
 //! - Whether anyone misses a site that is gone: `regulars.rs`
 //! - The traffic model: `crates/observability/site_status/src/simulation/model.rs`
 

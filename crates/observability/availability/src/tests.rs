@@ -3,18 +3,27 @@ use telemetry::visits::VisitRequest;
 use super::CheckGrade::{Broken, ClientError, Success, TimedOut, Unsupported};
 use super::*;
 
-/// Repeats each phase's requests every two seconds, for its number of seconds. Returns whether the
-/// site is down at the end. A request is a client, a URL (uppercase for an asset), and a status,
-/// or `?` if it is abandoned after 12 seconds, or `~` if it then succeeds. The URL `*` is always new,
-/// and so is `+`, which has another shape. The client `*` is always new too.
 fn is_down(phases: &[(u64, &str)]) -> bool {
-    let mut log = VisitorLog::default();
+    judge(phases).0
+}
+
+/// Repeats each phase's requests every two seconds, for its number of seconds. Returns whether the
+/// site is down at the end, and whether its second server is failing.
+///
+/// A request is a client, a URL (uppercase for an asset), and a status, or `?` if it is abandoned
+/// after 12 seconds, or `~` if it then succeeds, or `_` if it waits for good. The URL `*` is always
+/// new, and so is `+`, which has another shape. The client `*` is always new too. A request that
+/// begins with `>` goes to the second server.
+fn judge(phases: &[(u64, &str)]) -> (bool, bool) {
+    let (mut log, mut waiting) = (VisitorLog::default(), Vec::new());
     let mut decision = Decision::default();
+    let (mut second_server, mut is_server_failing) = (ServerHistory::default(), false);
     let rounds = phases
         .iter()
         .flat_map(|(seconds, requests)| std::iter::repeat_n(requests, *seconds as usize / 2));
     for (requests, now_ms) in rounds.zip((20_000..).step_by(2000)) {
         for word in requests.split_whitespace() {
+            let (server, word) = word.strip_prefix('>').map_or((1, word), |rest| (2, rest));
             let name = word.as_bytes()[1];
             let url = if matches!(name, b'*' | b'+') { now_ms as u32 } else { name.into() };
             let request = VisitRequest {
@@ -34,20 +43,36 @@ fn is_down(phases: &[(u64, &str)]) -> bool {
             let outcome =
                 word[2..].replace('~', "200").parse().map_or(Outcome::Abandoned, Outcome::Status);
             let started_ms = now_ms - if word.ends_with(['?', '~']) { 12_000 } else { 0 };
-            log.record(&SampledRequest {
+            let visit = SampledRequest {
                 request,
                 outcome,
                 started_ms,
                 ended_ms: now_ms,
                 is_counterexample: false,
-                server: None,
-            });
+                server: Some(server),
+            };
+            if word.ends_with('_') {
+                waiting.push(SampledRequest { outcome: Outcome::Waiting, ..visit });
+            } else {
+                log.record(&visit);
+            }
         }
-        let samples = log.samples(None);
+        waiting.iter_mut().for_each(|visit| visit.ended_ms = now_ms);
+        let samples = log.samples(&waiting, None);
+        is_server_failing = second_server.judge(&ServerSignals {
+            id: 2,
+            now_ms,
+            delay_ms: 30_000,
+            samples: &samples,
+            failure_bits: 0,
+            last_failure_ms: 0,
+            is_probe_failing: false,
+            has_open_alert: false,
+        });
         decision =
             decide(&decision, Signals { now_ms, delay_ms: 30_000, samples, ..Signals::default() });
     }
-    decision.failing_since_ms.is_some()
+    (decision.failing_since_ms.is_some(), is_server_failing)
 }
 
 const WORKING: (u64, &str) = (20, "1/200 1a200 1b200 1c200");
@@ -137,6 +162,51 @@ fn hung_api_is_an_outage_although_the_home_page_responds() {
     assert!(is_down(&[WORKING, (12, ""), (60, "*a?")]));
     // The same clients return to a long poll, even to one that has responded before.
     assert!(!is_down(&[WORKING, (12, ""), (600, "1a? 2a? 3b?")]));
+}
+
+#[test]
+fn hung_api_is_an_outage_although_its_callers_never_give_up() {
+    assert!(is_down(&[WORKING, (70, "1a_ 2b_ 3/200")]));
+    assert!(is_down(&[WORKING, (70, "*a_")]));
+    // A pool of workers sends no further request.
+    assert!(is_down(&[WORKING, (2, "1a_ 1b_ 1c_"), (300, "")]));
+}
+
+#[test]
+fn long_polls_and_reports_may_wait() {
+    // For a minute, whatever they did before.
+    assert!(!is_down(&[WORKING, (62, "*a_")]));
+    // For good, if they have never responded, or only twice, or slowly.
+    assert!(!is_down(&[WORKING, (300, "*x_")]));
+    assert!(!is_down(&[WORKING, (4, "1x200"), (300, "*x_")]));
+    assert!(!is_down(&[WORKING, (2, "1a~"), WORKING, (300, "*a_")]));
+    // And while other pages respond.
+    assert!(!is_down(&[WORKING, (300, "*a_ *a_ *a_ 1b200")]));
+}
+
+#[test]
+fn url_that_was_slow_once_can_hang_after_many_timely_responses() {
+    assert!(is_down(&[WORKING, (2, "1a~"), (100, "1a200"), (70, "*a_")]));
+}
+
+#[test]
+fn hung_api_is_an_outage_although_one_caller_repeats_its_urls() {
+    assert!(is_down(&[WORKING, (12, ""), (70, "1a? 1b? 1c?")]));
+    assert!(!is_down(&[WORKING, (2, "1a~"), (600, "1a? 1b? 1c?")]));
+}
+
+#[test]
+fn one_hung_server_fails_while_its_site_stays_up() {
+    let working = (20, "1a200 2b200 >3a200 >4b200");
+    for hung in ["1a200 2b200 >*a? >*b?", "1a200 2b200 >*a_ >*b_"] {
+        assert_eq!(judge(&[working, (90, hung)]), (false, true), "{hung}");
+    }
+    let recovered = [working, (90, "1a200 2b200 >*a? >*b?"), working];
+    assert_eq!(judge(&recovered), (false, false));
+    // Its clients abandon a long poll, or wait for one, and it serves pages too.
+    for polls in ["1a200 2b200 >*a? >*a? >3b200", "1a200 2b200 >*a_ >*a_ >3b200"] {
+        assert_eq!(judge(&[working, (300, polls)]), (false, false), "{polls}");
+    }
 }
 
 #[test]

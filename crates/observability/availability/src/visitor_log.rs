@@ -1,6 +1,6 @@
 //! A router's latest requests, classified by whether their URLs have worked before.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use telemetry::visits::VisitRequest;
 
@@ -23,9 +23,24 @@ pub struct SampledRequest {
 impl SampledRequest {
     /// Returns `true` if its client has waited for the response, and then left.
     pub(crate) fn is_given_up(&self) -> bool {
-        self.outcome == Outcome::Abandoned
-            && !self.request.may_wait
-            && self.ended_ms >= self.started_ms + ABANDONED_MS
+        self.outcome == Outcome::Abandoned && self.has_waited(ABANDONED_MS)
+    }
+
+    fn has_waited(&self, wait_ms: u64) -> bool {
+        !self.request.may_wait && self.ended_ms >= self.started_ms + wait_ms
+    }
+
+    fn to_sample(self, class: Class) -> Sample {
+        Sample {
+            request: self.request,
+            class,
+            server: self.server,
+            was_delivered: self.outcome != Outcome::Undelivered,
+            started_ms: self.started_ms,
+            ended_ms: self.ended_ms,
+            is_counterexample: self.is_counterexample,
+            needs_silence: self.outcome == Outcome::Abandoned,
+        }
     }
 
     pub(crate) fn is_interactive(&self) -> bool {
@@ -57,7 +72,7 @@ pub struct Sample {
     pub(crate) started_ms: u64,
     pub(crate) ended_ms: u64,
     pub(crate) is_counterexample: bool,
-    /// It may have been a long poll or a report, so it counts only until a page responds.
+    /// It may have been a long poll or a report, so it counts only until its server responds.
     needs_silence: bool,
 }
 
@@ -68,7 +83,7 @@ pub(crate) enum Class {
     Success,
     /// An asset, a cached response or a 4xx, which a dead application may still get right.
     Weak,
-    /// A 404 that is normal for single URLs. It is a failure if several have it.
+    /// A 404 or a repeated wait, which is normal for single URLs. It is a failure if several have it.
     Suspect,
     /// A failure of a URL that has never worked, on a site where others have.
     BadUrl,
@@ -76,6 +91,15 @@ pub(crate) enum Class {
     Failure,
     /// A failure of a URL that used to work, or that no URL can cause.
     Regression,
+}
+
+/// How the URLs of a pattern have responded so far.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UrlHistory {
+    Unknown,
+    /// They have responded only once or twice, or have lately been slow, like a long poll or a report.
+    MayBeSlow,
+    Prompt,
 }
 
 #[derive(Default)]
@@ -93,23 +117,25 @@ struct KnownPage {
     pattern: u32,
     shape: u32,
     is_home: bool,
+    /// The timely responses in a row that it still needs to count as prompt.
+    responses_due: u8,
 }
 
 impl VisitorLog {
     /// Adds a finished request. Returns `true` if it may be a failure.
     pub fn record(&mut self, visit: &SampledRequest) -> bool {
-        let Some(sample) = self.classify(visit) else { return false };
+        let Some(mut sample) = self.classify(visit) else { return false };
         if sample.needs_silence {
-            let is_known = self.is_known(&visit.request);
-            if !self.silence.record_abandoned(visit, is_known) {
-                return false;
-            }
+            let class = self.silence.record_abandoned(visit, self.history(&visit.request));
+            // A request that has counted while it waited still does when its client gives up.
+            let class = self.is_hanging(visit).then_some(Class::Regression).or(class);
+            let Some(class) = class else { return false };
+            sample.class = class;
         }
         if matches!(visit.outcome, Outcome::Status(..400)) && !visit.request.is_auxiliary {
-            if self.silence.record_response(visit) {
-                self.samples.retain(|other| !other.needs_silence);
-            }
-            self.remember_page(&visit.request);
+            self.silence.record_response(visit);
+            self.samples.retain(|it| !it.needs_silence || self.silence.lasts_at(it.server));
+            self.remember_page(visit);
         }
         if visit.request.is_navigation && sample.class >= Class::Suspect {
             self.assets.clear();
@@ -146,17 +172,38 @@ impl VisitorLog {
         self.has_served() || self.assets.len() == ASSETS_MIN
     }
 
-    /// Returns the samples of one host or all.
-    pub fn samples(&self, host: Option<u32>) -> Vec<Sample> {
-        let is_wanted = |sample: &&Sample| host.is_none_or(|host| sample.request.host == host);
-        self.samples.iter().filter(is_wanted).copied().collect()
+    /// Returns the samples of one host or all. Once one of the `waiting` requests hangs, they include
+    /// all that are overdue at its server.
+    pub fn samples(&self, waiting: &[SampledRequest], host: Option<u32>) -> Vec<Sample> {
+        let hanging = waiting.iter().filter(|visit| self.is_hanging(visit));
+        let hung_servers = BTreeSet::from_iter(hanging.map(|visit| visit.server));
+        let overdue =
+            waiting.iter().filter(|it| hung_servers.contains(&it.server) && self.is_overdue(it));
+        let failures = overdue.map(|visit| visit.to_sample(Class::Regression));
+        let is_wanted = |sample: &Sample| host.is_none_or(|host| sample.request.host == host);
+        self.samples.iter().copied().chain(failures).filter(is_wanted).collect()
+    }
+
+    /// Returns `true` if a request to a prompt URL has waited longer than long polls usually do, and
+    /// its server has responded to no page in that time. Its client may never give up.
+    pub fn is_hanging(&self, visit: &SampledRequest) -> bool {
+        let is_disproof = |sample: &Sample| {
+            let response = (&sample.request, sample.server);
+            sample.class == Class::Success
+                && sample.ended_ms + HANG_MS > visit.ended_ms
+                && disproves_hang(response, visit.server, visit.request.is_home)
+        };
+        visit.has_waited(HANG_MS) && self.is_overdue(visit) && !self.samples.iter().any(is_disproof)
+    }
+
+    fn is_overdue(&self, visit: &SampledRequest) -> bool {
+        visit.has_waited(SLOW_MS) && self.history(&visit.request) == UrlHistory::Prompt
     }
 
     /// Returns `None` if the request shows nothing. A late response is a success.
     fn classify(&self, visit: &SampledRequest) -> Option<Sample> {
-        let SampledRequest { request, outcome, server, started_ms, ended_ms, is_counterexample } =
-            *visit;
-        let is_known = self.is_known(&request);
+        let SampledRequest { request, outcome, is_counterexample, .. } = *visit;
+        let is_known = self.history(&request) != UrlHistory::Unknown;
         let failure = match (is_known, self.has_served()) {
             (true, _) => Class::Regression,
             (false, true) => Class::BadUrl,
@@ -178,20 +225,15 @@ impl VisitorLog {
             Outcome::Status(_) if request.is_auxiliary => Class::Weak,
             Outcome::Status(_) => Class::Success,
         };
-        (!is_counterexample || class == Class::Success).then_some(Sample {
-            request,
-            class,
-            server,
-            was_delivered: outcome != Outcome::Undelivered,
-            started_ms,
-            ended_ms,
-            is_counterexample,
-            needs_silence: outcome == Outcome::Abandoned,
-        })
+        (!is_counterexample || class == Class::Success).then(|| visit.to_sample(class))
     }
 
-    fn is_known(&self, request: &VisitRequest) -> bool {
-        self.pages.iter().any(|page| page.pattern == request.pattern)
+    fn history(&self, request: &VisitRequest) -> UrlHistory {
+        match self.pages.iter().find(|page| page.pattern == request.pattern) {
+            None => UrlHistory::Unknown,
+            Some(KnownPage { responses_due: 0, .. }) => UrlHistory::Prompt,
+            Some(_) => UrlHistory::MayBeSlow,
+        }
     }
 
     /// Returns `true` if a user waits for it, or if URLs of its shape have responded. Names in a
@@ -201,14 +243,30 @@ impl VisitorLog {
         visit.is_interactive() || !visit.request.is_auxiliary && self.pages.iter().any(is_similar)
     }
 
-    fn remember_page(&mut self, request: &VisitRequest) {
-        let VisitRequest { pattern, shape, is_home, .. } = *request;
-        self.pages.retain(|page| page.pattern != pattern);
+    fn remember_page(&mut self, visit: &SampledRequest) {
+        let VisitRequest { pattern, shape, is_home, .. } = visit.request;
+        let earlier = self.pages.extract_if(.., |page| page.pattern == pattern).next();
+        let responses_due = if visit.has_waited(SLOW_MS) {
+            PROMPT_RESPONSES_AFTER_SLOW
+        } else {
+            earlier.map_or(PROMPT_RESPONSES_MIN, |page| page.responses_due).saturating_sub(1)
+        };
         if self.pages.len() == PAGES_MAX {
             self.pages.remove(0);
         }
-        self.pages.push(KnownPage { pattern, shape, is_home });
+        self.pages.push(KnownPage { pattern, shape, is_home, responses_due });
     }
+}
+
+/// Returns `true` if the response of a page shows that `hung_server` works. Any server's does for a
+/// request that has reached none.
+pub(crate) fn disproves_hang(
+    (request, server): (&VisitRequest, Option<u64>),
+    hung_server: Option<u64>,
+    does_home_hang: bool,
+) -> bool {
+    // A static home page outlives the API behind it.
+    (hung_server.is_none() || hung_server == server) && (does_home_hang || !request.is_home)
 }
 
 /// Returns `true` if the samples have at least three different URL patterns.
@@ -223,6 +281,13 @@ pub(crate) fn is_widespread<'a>(samples: impl Iterator<Item = &'a Sample>) -> bo
 const ASSETS_MIN: usize = 3;
 /// A client that leaves sooner has only moved on.
 const ABANDONED_MS: u64 = 900;
+const SLOW_MS: u64 = 10_000;
+/// Most long polls end within a minute, because many proxies time out then.
+const HANG_MS: u64 = 65_000;
+/// The first responses of a long poll may be quick by chance.
+const PROMPT_RESPONSES_MIN: u8 = 3;
+/// A busy long poll rarely has so many, and an API soon has them again after an outage.
+const PROMPT_RESPONSES_AFTER_SLOW: u8 = 50;
 const RETENTION_MS: u64 = 90_000;
 const SAMPLES_MIN: usize = 12;
 const SAMPLES_MAX: usize = 400;

@@ -81,7 +81,8 @@ pub(crate) fn failure_verdict(
         Some(VisitResult::ProxyError(reason)) => {
             (Code::UpstreamFailing, reason.as_str().to_owned())
         }
-        _ => (Code::UpstreamFailing, "their clients give up waiting".to_owned()),
+        None => (Code::UpstreamFailing, "they get no response".to_owned()),
+        Some(_) => (Code::UpstreamFailing, "their clients give up waiting".to_owned()),
     };
     Verdict::new(state, code, format!("{percent}% of the latest requests fail: {example}."))
         .with_fix("See Requests, and the application's log.")

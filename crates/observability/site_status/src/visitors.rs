@@ -50,6 +50,7 @@ struct SubjectState {
 /// What explains a decision.
 #[derive(Clone, Default)]
 pub(crate) struct VisitorDetails {
+    /// `None` if the failing requests still wait.
     pub(crate) last_failure: Option<VisitResult>,
     /// Whether the last visitor got a maintenance page.
     pub(crate) is_in_maintenance: bool,
@@ -116,7 +117,7 @@ impl Visitors {
         Arc::clone(&lock(&self.table).demands)
     }
 
-    /// Returns `true` if a request has failed since the last call.
+    /// Returns `true` if a request has failed or hung since the last call.
     pub(crate) fn take_news(&self) -> bool {
         std::mem::take(&mut lock(&self.table).has_new_failure)
     }
@@ -144,7 +145,7 @@ impl Visitors {
         let (table, unvisited) = (lock(&self.table), SubjectState::default());
         let has_probe_result = signals.check.is_some() || signals.is_unreachable;
         let state = table.subjects.get(subject).or(has_probe_result.then_some(&unvisited))?;
-        let samples = state.log.samples(host);
+        let samples = state.log.samples(&self.waiting(&state.in_flight, now), host);
         let previous = state.decision(hostname).unwrap_or_default();
         let signals = Signals { now_ms: self.to_ms(now), samples, ..signals };
         Some((availability::decide(&previous, signals), state.details.clone()))
@@ -168,9 +169,10 @@ impl Visitors {
         }
     }
 
-    pub(crate) fn samples(&self, subject: &VisitSubject) -> Vec<Sample> {
+    pub(crate) fn samples(&self, subject: &VisitSubject, now: Instant) -> Vec<Sample> {
         let table = lock(&self.table);
-        table.subjects.get(subject).map(|state| state.log.samples(None)).unwrap_or_default()
+        let Some(state) = table.subjects.get(subject) else { return Vec::new() };
+        state.log.samples(&self.waiting(&state.in_flight, now), None)
     }
 
     /// Returns the recent waits of the routers that have any.
@@ -208,7 +210,7 @@ impl Visitors {
         }
     }
 
-    /// Returns `true` if a request has failed.
+    /// Returns `true` if a request has failed or hangs.
     fn advance(
         &self,
         subject: &mut SubjectState,
@@ -245,7 +247,16 @@ impl Visitors {
         in_flight.drain(..in_flight.len().saturating_sub(IN_FLIGHT_MAX));
         in_flight.shrink_to_fit();
         log.evict(self.to_ms(now));
+        if self.waiting(in_flight, now).iter().any(|request| log.is_hanging(request)) {
+            has_failure = true;
+            details.last_failure = None;
+        }
         has_failure
+    }
+
+    fn waiting(&self, in_flight: &[Arc<Visit>], now: Instant) -> Vec<SampledRequest> {
+        let unanswered = in_flight.iter().filter(|visit| visit.head.get().is_none());
+        unanswered.map(|visit| self.to_sampled(visit, Outcome::Waiting, now)).collect()
     }
 
     fn to_sampled(&self, visit: &Visit, outcome: Outcome, end: Instant) -> SampledRequest {

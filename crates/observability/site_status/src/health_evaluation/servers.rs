@@ -49,7 +49,8 @@ impl HealthEvaluation<'_> {
                 return;
             }
             if servers.len() > 1 {
-                evidence.samples = probes.visitors.samples(&router.subject());
+                evidence.samples =
+                    probes.visitors.samples(&router.subject(), self.status.now.instant);
             }
             let result =
                 check.iter().flat_map(|check| &check.routers).find(|it| it.router == router.name);
