@@ -24,7 +24,7 @@ pub enum ResponseEvent {
     /// It got a 5xx or an unusable response, or it timed out.
     Failed { is_late: bool, has_response: bool },
     /// The server closed or reset the connection without a response.
-    Dropped { is_late: bool },
+    Dropped { is_late: bool, session: SessionId },
 }
 
 /// How the other servers of a pool fare.
@@ -59,6 +59,10 @@ pub enum EpisodeNotice {
 /// A hash of a client's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ClientId(pub(super) u64);
+
+/// Tells sticky clients apart, also those that share an address, as in an office.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct SessionId(pub(super) u64);
 
 /// What is known about one server.
 #[derive(Debug, Default)]
@@ -116,7 +120,7 @@ struct RequestRun {
 struct DropRun {
     count: u32,
     /// The first [`DROPPED_CLIENTS_MAX`] clients that sent them.
-    clients: HashSet<ClientId>,
+    clients: HashSet<SessionId>,
     last_at: CoarseInstant,
 }
 
@@ -236,9 +240,9 @@ impl Evidence {
                 }
                 self.record_error(client, is_late, peers, now);
             }
-            ResponseEvent::Dropped { is_late } => {
+            ResponseEvent::Dropped { is_late, session } => {
                 RequestRun::extend(&mut self.unanswered_run, now);
-                self.record_drop(client, now);
+                self.record_drop(session, now);
                 self.record_error(client, is_late, peers, now);
             }
         }
@@ -353,7 +357,7 @@ impl Evidence {
 
     /// A worker's crash drops several requests too. So the other clients keep their sessions, and
     /// their next request shows whether the server works.
-    pub(super) fn drops_requests_of(&self, client: ClientId) -> bool {
+    pub(super) fn drops_requests_of(&self, client: SessionId) -> bool {
         let clients = self.drops.as_ref().map(|run| &run.clients);
         clients.is_some_and(|it| it.contains(&client) || it.len() == DROPPED_CLIENTS_MAX)
     }
@@ -432,7 +436,7 @@ impl Evidence {
         }
     }
 
-    fn record_drop(&mut self, client: ClientId, now: CoarseInstant) {
+    fn record_drop(&mut self, client: SessionId, now: CoarseInstant) {
         self.drops.take_if(|run| now.duration_since(run.last_at) >= EVIDENCE_LIFETIME);
         let new_run = || DropRun { count: 0, clients: HashSet::default(), last_at: now };
         let run = self.drops.get_or_insert_with(new_run);

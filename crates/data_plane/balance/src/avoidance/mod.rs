@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use foldhash::quality::FixedState;
 
-pub use self::evidence::{Avoidance, AvoidanceCause, EpisodeNotice, PeerSummary, ResponseEvent};
+pub use self::evidence::{
+    Avoidance, AvoidanceCause, EpisodeNotice, PeerSummary, ResponseEvent, SessionId,
+};
 use self::evidence::{ClientId, Evidence};
 use crate::CoarseInstant;
 
@@ -121,10 +123,15 @@ impl ResponseHistory {
     }
 
     /// Returns `true` if a sticky client must leave, because the server keeps dropping requests.
+    /// `session` is called only for such a server.
     #[inline]
-    pub fn drops_requests_of(&self, client_ip: &[u8], now: CoarseInstant) -> bool {
+    pub fn drops_requests_of(
+        &self,
+        session: impl FnOnce() -> SessionId,
+        now: CoarseInstant,
+    ) -> bool {
         self.drops_until.get() > now
-            && self.evidence.try_lock().is_ok_and(|it| it.drops_requests_of(client_id(client_ip)))
+            && self.evidence.try_lock().is_ok_and(|it| it.drops_requests_of(session()))
     }
 
     /// Describes why the server is avoided. It may wait for a worker, so it is for display only.
@@ -178,6 +185,13 @@ impl PeerSummary {
             0 => Self::without_peers(usual_time(own.usual_response_ms.load(Relaxed))),
             _ => Self::from_averages(miss_rates / count as f32, usual_time(usual_ms / count)),
         }
+    }
+}
+
+impl SessionId {
+    /// Identifies a client by its address and its `Cookie` header.
+    pub fn new(client_ip: &[u8], cookies: Option<&[u8]>) -> Self {
+        Self(FixedState::default().hash_one((client_ip, cookies)))
     }
 }
 

@@ -8,7 +8,6 @@ struct Pair {
 }
 
 const ERROR: ResponseEvent = ResponseEvent::Failed { is_late: false, has_response: true };
-const DROP: ResponseEvent = ResponseEvent::Dropped { is_late: false };
 
 impl Pair {
     fn record(&self, event: ResponseEvent, client: &str, time: u64) -> Option<EpisodeNotice> {
@@ -131,16 +130,18 @@ fn only_an_episode_of_ten_seconds_is_reported_and_one_without_requests_lapses() 
 
 #[test]
 fn two_drops_in_a_row_move_only_the_clients_that_have_had_one() {
+    let session = |cookie: &str| SessionId::new(b"office", Some(cookie.as_bytes()));
+    let dropped = |cookie| ResponseEvent::Dropped { is_late: false, session: session(cookie) };
     let moved =
-        |pair: &Pair| ["a", "c"].map(|it| pair.server.drops_requests_of(it.as_bytes(), at(0)));
+        |pair: &Pair| ["a", "c"].map(|it| pair.server.drops_requests_of(|| session(it), at(0)));
     let pair = Pair::default();
-    pair.record(DROP, "a", 0);
+    pair.record(dropped("a"), "office", 0);
     assert_eq!(moved(&pair), [false, false]);
-    pair.record(DROP, "a", 0);
+    pair.record(dropped("a"), "office", 0);
     assert_eq!(moved(&pair), [true, false]);
-    pair.record(DROP, "b", 0);
+    pair.record(dropped("b"), "office", 0);
     assert_eq!(moved(&pair), [true, false]);
-    pair.record(DROP, "c", 0);
+    pair.record(dropped("c"), "office", 0);
     assert_eq!(moved(&pair), [true, true]);
     pair.record(ERROR, "b", 0);
     assert_eq!(moved(&pair), [false, false], "the server responds again");

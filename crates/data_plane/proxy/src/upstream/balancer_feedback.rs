@@ -55,7 +55,11 @@ fn record_miss(attempt: &Attempt<'_>, request: &Request, result: &Result<Respons
         _ if !attempt.progress.is_judged => return,
         Ok(_) => ResponseEvent::Failed { is_late, has_response: true },
         Err(failure) if !failure.request_was_sent || !attempt.blames_server(failure) => return,
-        Err(failure) if failure.is_dropped() => ResponseEvent::Dropped { is_late },
+        Err(failure) if failure.is_dropped() => {
+            let client = attempt.downstream.balancing_key(request);
+            let session = attempt.balancer.pool.session_id(&request.headers, client);
+            ResponseEvent::Dropped { is_late, session }
+        }
         Err(_) => ResponseEvent::Failed { is_late, has_response: false },
     };
     record_event(attempt, request, event);

@@ -7,7 +7,9 @@ mod simulation;
 use std::time::Duration;
 
 use balance::CoarseInstant;
-use balance::avoidance::{EpisodeNotice, PeerSummary, ResponseEvent};
+use balance::avoidance::{EpisodeNotice, PeerSummary, ResponseEvent, SessionId};
+use header_list::HeaderList;
+use http::header::{COOKIE, HeaderValue};
 
 use super::ServerPool;
 use super::selection::Candidates;
@@ -70,21 +72,30 @@ impl ServerPool {
         if wait.sent_at.replace(sent_at).is_none() {
             notice = self.record_event(index, ResponseEvent::Waiting { sent_at }, client_ip, now);
         }
-        if waited >= peers.time_limit() && !wait.is_late {
-            wait.is_late = true;
-            notice = self.record_event(index, ResponseEvent::Late, client_ip, now).or(notice);
-        }
         // If the server has served a later request, it is this one that is slow.
         let responses = &self.endpoint(index).responses;
         let may_copy = may_copy && !responses.has_served_request_after(sent_at);
         let is_stuck = may_copy && waited >= peers.quiet_time() && responses.is_unresponsive(now);
+        let second_server = is_stuck.then(|| self.pick_for_copy(index, sent_at, now)).flatten();
+        // A second copy may end the wait before the limit. Without these misses, the server of a
+        // quiet site would never be reported.
+        if (waited >= peers.time_limit() || second_server.is_some()) && !wait.is_late {
+            wait.is_late = true;
+            notice = self.record_event(index, ResponseEvent::Late, client_ip, now).or(notice);
+        }
         let until_late = peers.time_limit().checked_sub(waited).filter(|_| !wait.is_late);
         let until_copy = may_copy.then(|| (waited / 8).max(COPY_CHECK_INTERVAL_MIN));
-        WaitCheck {
-            notice,
-            second_server: is_stuck.then(|| self.pick_for_copy(index, sent_at, now)).flatten(),
-            interval: until_late.into_iter().chain(until_copy).min(),
-        }
+        let interval = until_late.into_iter().chain(until_copy).min();
+        WaitCheck { notice, second_server, interval }
+    }
+
+    /// Identifies the sticky client of a request.
+    #[cold]
+    pub fn session_id(&self, headers: &HeaderList, client_ip: &[u8]) -> SessionId {
+        // A stick table binds a whole address, and a prefix leaves its cookie after the pick.
+        let has_own_cookies = self.stick_table().is_none() && !self.has_prefix_cookie();
+        let cookies = headers.get(COOKIE).filter(|_| has_own_cookies);
+        SessionId::new(client_ip, cookies.map(HeaderValue::as_bytes))
     }
 
     /// Picks a server for a request whose trial has ended with a 5xx.

@@ -192,11 +192,12 @@ impl ServerPool {
         own: usize,
         context: PickContext<'_>,
     ) -> Option<Pick> {
-        if !self.endpoint(own).responses.drops_requests_of(context.client_ip, context.now) {
+        let session = || self.session_id(context.headers, context.client_ip);
+        if !self.endpoint(own).responses.drops_requests_of(session, context.now) {
             return None;
         }
         let index = self.pick_peer(own, context.now, |peer| {
-            !peer.responses.drops_requests_of(context.client_ip, context.now)
+            !peer.responses.drops_requests_of(session, context.now)
         })?;
         let set_cookie = self.bind_client(state, index, context);
         Some(Pick { index, is_pinned: true, session: SessionRole::None, set_cookie })

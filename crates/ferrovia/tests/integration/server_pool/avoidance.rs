@@ -1,7 +1,7 @@
 //! New clients prefer the servers that work. The rule itself is simulated in the crate `routing`.
 
 use serde_json::{Value, json};
-use testkit::running_proxy::{RunningProxy, get};
+use testkit::running_proxy::{RunningProxy, get, send_get};
 use testkit::wait::eventually;
 
 use super::{Host, answer, answers, routes, send, start};
@@ -89,4 +89,21 @@ fn sticky_client_stays_with_errors_and_moves_after_two_dropped_writes() {
         let found = [&*dropped, &dropped, &dropped, "GET /"].map(|it| answer(send(&proxy, it, "")));
         assert_eq!(found, ["502", "502", other, other], "{strategy}");
     }
+}
+
+#[test]
+fn dropped_writes_move_no_other_sticky_client_of_the_same_address() {
+    let (proxy, _hosts) = start_pair(json!({"sticky": {"cookie": {"name": "server"}}}));
+    let first = send_get(&mut proxy.connect(), "a", "/");
+    let own = String::from_utf8_lossy(&first.body.bytes).into_owned();
+    let other = if own == "a" { "b" } else { "a" };
+    let headers = first.head.expect("a response").headers;
+    let cookie = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
+    let cookie = cookie.and_then(|(_, value)| value.split(';').next()).expect("a cookie");
+    let dropped = format!("POST /crash-{own}");
+    let requests = [(&*dropped, "ann"), (&*dropped, "ann"), ("GET /", "ann"), ("GET /", "bob")];
+    let found = requests.map(|(request, user)| {
+        answer(send(&proxy, request, &format!("Cookie: {cookie}; user={user}\r\n")))
+    });
+    assert_eq!(found, ["502", "502", other, &*own]);
 }

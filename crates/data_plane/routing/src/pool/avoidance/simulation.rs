@@ -24,6 +24,8 @@ struct Site {
     name: &'static str,
     weights: &'static [u32],
     requests_per_second: f64,
+    /// Whether they arrive at equal intervals, as from a program, and not at random.
+    is_periodic: bool,
     /// The requests that arrive together, from one visitor.
     burst: usize,
     /// The requests that each server works on at once.
@@ -35,6 +37,7 @@ const SITE: Site = Site {
     name: "",
     weights: &[1, 1],
     requests_per_second: 100.0,
+    is_periodic: false,
     burst: 1,
     workers: 1000,
     application: |_, _, _| PAGE,
@@ -93,8 +96,8 @@ impl<'a> Simulation<'a> {
         };
         let (mut random, mut time) = (Rng::with_seed(seed), 0.0);
         while this.visits.len() < request_count {
-            time -=
-                (1.0 - random.f64()).ln() * 1000.0 * site.burst as f64 / site.requests_per_second;
+            let intervals = if site.is_periodic { 1.0 } else { -(1.0 - random.f64()).ln() };
+            time += intervals * 1000.0 * site.burst as f64 / site.requests_per_second;
             let (client, arrived_at) = ([random.u8(..50)], time as u64);
             for _ in 0..site.burst {
                 this.events
@@ -327,6 +330,14 @@ fn broken_server_costs_few_requests() {
             assert!(failed <= failed_max && late <= late_max, "{name}: {failed} + {late}");
         }
     }
+}
+
+#[test]
+fn frozen_server_of_a_quiet_site_is_reported_although_second_copies_end_its_trials() {
+    let application: Application =
+        |server, time, _| if server == 1 && time > 10_000 { Work(600_000, false) } else { PAGE };
+    let site = Site { requests_per_second: 2.0, is_periodic: true, application, ..SITE };
+    assert_eq!(Simulation::run(&site, 200, 1).notice_count, 1);
 }
 
 #[test]
