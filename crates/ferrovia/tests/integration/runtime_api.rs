@@ -258,3 +258,21 @@ fn event_stream_sends_changes_and_resumes_from_last_event_id() {
     events.0.read_to_end(&mut rest).expect("an orderly end");
     eventually("the process has ended", || !stage.site.is_running());
 }
+
+#[test]
+fn password_with_a_space_in_a_url_is_redacted() {
+    let routes = "http:
+  routers:
+    r: {rule: 'Host(`a.test`)', service: s, middlewares: [login]}
+    other: {rule: 'Host(`b.test`)', service: s}
+  middlewares: {login: {forwardAuth: {address: 'http://ann:open sesame@127.0.0.1:1/auth'}}}
+  services: {s: {loadBalancer: {servers: [{url: 'http://ann:open sesame@127.0.0.1:1/app'}]}}}";
+    let proxy = ferrovia().routes(routes).start();
+    let (_, shown) = get(proxy.api(), "localhost", "/api/rawdata");
+    assert!(shown.contains("//***@127.0.0.1:1/auth") && shown.contains("//***@127.0.0.1:1/app"));
+    assert!(!shown.contains("sesame"), "{shown}");
+    assert!(!proxy.log().contains("sesame"), "{}", proxy.log());
+    for message in ["http://a.test:80: s@file has failed", "http://a.test: s@file has failed"] {
+        assert_eq!(config::redacted_url(message), message);
+    }
+}

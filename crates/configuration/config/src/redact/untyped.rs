@@ -142,7 +142,14 @@ fn mask_userinfo(line: &str) -> String {
         let port = authority.rsplit(']').next().and_then(|it| it.split_once(':'));
         let has_bad_port =
             port.is_some_and(|(_, port)| !port.bytes().all(|it| it.is_ascii_digit()));
-        let user_end = authority.rfind('@').or_else(|| url.rfind('@').filter(|_| has_bad_port));
+        // So does a space. Text in a message may follow a real port or a colon, and is no password.
+        let may_have_space =
+            port.is_some_and(|(_, port)| port.starts_with(|it: char| !it.is_ascii_digit()));
+        let with_spaces = &part[..part.find(['/', '"', '#', '\n']).unwrap_or(part.len())];
+        let user_end = authority
+            .rfind('@')
+            .or_else(|| url.rfind('@').filter(|_| has_bad_port))
+            .or_else(|| with_spaces.rfind('@').filter(|_| may_have_space));
         text.push_str("://");
         text.extend(user_end.map_or(["", part], |end| [MASK, &part[end..]]));
     }
