@@ -1,4 +1,4 @@
-//! Logs each diagnostic once when it appears, and again when it is resolved.
+//! Logs each diagnostic once when it appears or changes, and again when it is resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ impl DiagnosticLogger {
             DiagnosticChange::Found(found) => Some(Diagnostic::clone(found)),
             DiagnosticChange::Resolved(..) => None,
         });
-        group_diagnostics(&found.collect::<Vec<_>>()).iter().for_each(log);
+        let found = group_diagnostics(&Vec::from_iter(found));
         for news in news {
             match news {
                 DiagnosticChange::Found(_) => {}
@@ -47,16 +47,17 @@ impl DiagnosticLogger {
                 DiagnosticChange::Resolved(None, code) => tracing::info!(code, "resolved: {code}"),
             }
         }
+        // These come last, so that "resolved" does not seem to answer an error that still stands.
+        found.iter().for_each(log);
     }
 
     fn track_changes<'a>(&mut self, diagnostics: &'a [Diagnostic]) -> Vec<DiagnosticChange<'a>> {
         let mut changes = Vec::new();
         let mut now = BTreeMap::new();
         for diagnostic in diagnostics {
-            // A changed hint, such as the next retry time, does not make a diagnostic new.
-            let mut without_hint = diagnostic.clone();
-            without_hint.hint = None;
-            let text = without_hint.to_string();
+            // The text includes the hint, which says what serves meanwhile. That changes when a
+            // grace period ends.
+            let text = diagnostic.to_string();
             let subject = (diagnostic.object.as_deref().map(str::to_owned), diagnostic.code);
             let is_known = self.logged.contains_key(&text);
             if now.insert(text, subject).is_none() && !is_known {
@@ -124,6 +125,16 @@ mod tests {
         check(&mut reporter, &["bad"], &[]);
         check(&mut reporter, &["worse"], &["+worse"]);
         check(&mut reporter, &[], &["-router \"a@file\" invalid-rule"]);
+    }
+
+    #[test]
+    fn diagnostic_is_logged_again_when_its_hint_changes() {
+        let mut reporter = DiagnosticLogger::default();
+        for hint in ["it still serves", "it is closed"] {
+            let found = [Diagnostic::error("unknown-middleware", "missing").with_hint(hint)];
+            assert_eq!(reporter.track_changes(&found), [DiagnosticChange::Found(&found[0])]);
+            assert_eq!(reporter.track_changes(&found), []);
+        }
     }
 
     #[test]
