@@ -196,3 +196,49 @@ udp:
     let line = "serving 2 routers, 2 services, 1 middleware\n";
     eventually(line, || proxy.log().contains(line));
 }
+
+#[test]
+fn routers_are_logged_as_closed_once_their_deleted_guard_expires() {
+    let routes = |middlewares: &str| {
+        format!(
+            "http:
+  routers: {{r: {{rule: Host(`a.test`), service: noop@internal, middlewares: [office]}}}}
+  {middlewares}
+tcp:
+  routers: {{db: {{rule: HostSNI(`db.test`), tls: {{}}, service: db, middlewares: [office]}}}}
+  services: {{db: {{loadBalancer: {{servers: [{{address: '127.0.0.1:1'}}]}}}}}}
+  {middlewares}
+"
+        )
+    };
+    let guarded = routes("middlewares: {office: {ipAllowList: {sourceRange: [127.0.0.1]}}}");
+    let proxy = ferrovia().files(&[("site.yml", &guarded)]).start();
+    assert_eq!(proxy.get("a.test", "/").0, "418");
+    proxy.apply_file("site.yml", &routes(""));
+    for router in ["r", "db"] {
+        let line = format!(
+            "router \"{router}@file\": middleware \"office@file\" does not exist \
+             (until this is fixed, the router fails closed"
+        );
+        eventually(&line, || proxy.log().contains(&line));
+    }
+    proxy.wait_for_response("a.test", "404");
+}
+
+#[test]
+fn new_hostname_beside_a_mistake_is_not_blamed_on_the_rule() {
+    let routes = "http: {routers: {r: {rule: Host(`old.test`), service: noop@internal}}}";
+    let proxy = ferrovia().files(&[("site.yml", routes)]).start();
+    let edited = "http:
+  routers:
+    r: {rule: Host(`new.test`), service: nop}
+    wrong: {rule: 'Host(`a.test`) && Host(`b.test`)', service: noop@internal}
+";
+    proxy.apply_file("site.yml", edited);
+    let warning = "router \"wrong@file\": the rule never matches";
+    eventually(warning, || proxy.log().contains(warning));
+    let log = proxy.log();
+    assert_eq!(log.matches("never matches").count(), 1, "{log}");
+    assert!(log.contains("matches no request of the new rule, so it serves none"), "{log}");
+    assert_eq!(["old.test", "new.test"].map(|host| proxy.get(host, "/").0), ["404", "404"]);
+}

@@ -16,10 +16,11 @@ pub(super) fn fail_closed_routers(
         let id = ObjectId::new(ConfigObjectKind::Router, merged.configured_name(name));
         (id, fail_closed_hint(info.hidden_router.as_deref()))
     });
-    let tcp = runtime.tcp_routers.iter().filter_map(|(name, info)| {
-        let hint = layer4_closed_hint(info.hidden_router.as_deref()?);
-        Some((ObjectId::new(ConfigObjectKind::TcpRouter, name), hint))
-    });
+    let tcp =
+        runtime.tcp_routers.iter().filter(|(_, info)| info.fails_closed).map(|(name, info)| {
+            let hint = layer4_closed_hint(info.hidden_router.as_deref());
+            (ObjectId::new(ConfigObjectKind::TcpRouter, name), hint)
+        });
     http.chain(tcp).collect()
 }
 
@@ -31,9 +32,12 @@ pub(super) fn fail_closed_hint(hidden_router: Option<&str>) -> String {
     }
 }
 
-pub(super) fn layer4_closed_hint(hidden_router: &str) -> String {
-    format!(
-        "until this is fixed, the router fails closed; remove it to let the router {hidden_router:?} \
-         serve its clients"
-    )
+pub(super) fn layer4_closed_hint(hidden_router: Option<&str>) -> String {
+    let effect = "until this is fixed, the router fails closed";
+    match hidden_router {
+        Some(hidden) => {
+            format!("{effect}; remove it to let the router {hidden:?} serve its clients")
+        }
+        None => effect.to_owned(),
+    }
 }

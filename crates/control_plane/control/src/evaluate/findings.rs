@@ -17,7 +17,10 @@ use tls::{DiagnosticSubject, TlsDiagnostic};
 
 use super::closed_hints::{fail_closed_hint, fail_closed_routers, layer4_closed_hint};
 use super::foreign_keys::add_foreign_key_hint;
-use super::last_good_status::{LAST_GOOD_HINT, UnreadableObjects, is_last_good_note};
+use super::last_good_status::{
+    LAST_GOOD_HINT, UNMATCHED_LAST_GOOD_HINT, UnreadableObjects, find_unmatched_last_good,
+    is_last_good_note,
+};
 use super::source_locations::LocationIndex;
 use crate::aggregate::{DEFAULT_TLS_NAME, MergedConfig, ObjectId, StaticInputs};
 use crate::middleware_tasks::format_outage;
@@ -50,6 +53,7 @@ impl DiagnosticsBuilder {
             locations: LocationIndex::new(updates),
             suggestion_budget: SUGGESTIONS_MAX,
             used_tcp_middlewares: OnceCell::new(),
+            unmatched_last_good: find_unmatched_last_good(runtime, merged),
             diagnostics: Vec::new(),
         };
         for update in updates {
@@ -84,6 +88,7 @@ struct Collector<'a> {
     /// first hints are enough.
     suggestion_budget: usize,
     used_tcp_middlewares: OnceCell<HashSet<String>>,
+    unmatched_last_good: HashSet<ObjectId>,
     diagnostics: Vec<Diagnostic>,
 }
 
@@ -111,7 +116,7 @@ impl Collector<'_> {
                 let id = rejected.get(&object);
                 if let Some(id) = id.filter(|_| diagnostic.is_error()) {
                     if self.merged.last_good_ids.contains(id) {
-                        add_hint(&mut diagnostic, LAST_GOOD_HINT);
+                        add_hint(&mut diagnostic, self.last_good_hint(id));
                     } else if let Some(hint) = closed.remove(id) {
                         add_hint(&mut diagnostic, &hint);
                     }
@@ -299,10 +304,10 @@ impl Collector<'_> {
             let id = ObjectId::new(kind, name);
             let begin = self.diagnostics.len();
             self.add_object_errors(&id, &id, info.status, &info.errors);
-            if let (Some(first), Some(hidden)) =
-                (self.diagnostics.get_mut(begin), &info.hidden_router)
+            if let Some(first) = self.diagnostics.get_mut(begin)
+                && info.fails_closed
             {
-                add_hint(first, &layer4_closed_hint(hidden));
+                add_hint(first, &layer4_closed_hint(info.hidden_router.as_deref()));
             }
         }
     }
@@ -333,9 +338,17 @@ impl Collector<'_> {
                 add_hint(&mut diagnostic, &hint);
             }
             if is_kept {
-                add_hint(&mut diagnostic, LAST_GOOD_HINT);
+                add_hint(&mut diagnostic, self.last_good_hint(configured));
             }
             self.diagnostics.push(diagnostic);
+        }
+    }
+
+    fn last_good_hint(&self, id: &ObjectId) -> &'static str {
+        if self.unmatched_last_good.contains(id) {
+            UNMATCHED_LAST_GOOD_HINT
+        } else {
+            LAST_GOOD_HINT
         }
     }
 

@@ -18,7 +18,10 @@ use crate::aggregate::{MergedConfig, ObjectId};
 
 /// The hint on a finding whose object runs on its last known good version.
 pub(super) const LAST_GOOD_HINT: &str = "the last known good version stays active";
-/// The final entry in the API's error list of such an object.
+/// The hint on a router that [`find_unmatched_last_good`] returns.
+pub(super) const UNMATCHED_LAST_GOOD_HINT: &str =
+    "the last known good version matches no request of the new rule, so it serves none";
+/// The final entry in the API's error list of an object that runs on its last known good version.
 pub(super) const LAST_GOOD_NOTE: &str = "the last good version stays in service";
 /// The code of [`LAST_GOOD_NOTE`], which is not a separate finding.
 const NOTE_CODE: &str = "last-good-version";
@@ -26,6 +29,21 @@ const NOTE_CODE: &str = "last-good-version";
 /// Returns `true` if the error is the trailing [`LAST_GOOD_NOTE`].
 pub(super) fn is_last_good_note(error: &CompileError) -> bool {
     error.code == NOTE_CODE
+}
+
+/// Returns the routers whose last known good version serves nothing. It is limited to the requests of
+/// the newest rule, which leaves none if the hostname has changed.
+pub(super) fn find_unmatched_last_good(
+    runtime: &RuntimeStatus,
+    merged: &MergedConfig,
+) -> HashSet<ObjectId> {
+    let unmatched = runtime.routers.iter().filter(|(_, info)| {
+        info.errors.last().is_some_and(is_last_good_note)
+            && info.rule.as_ref().is_some_and(|rule| rule.never_matches())
+    });
+    unmatched
+        .map(|(name, _)| ObjectId::new(ConfigObjectKind::Router, merged.configured_name(name)))
+        .collect()
 }
 
 /// The objects rolled back to their last known good version.

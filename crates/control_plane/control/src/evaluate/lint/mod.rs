@@ -22,7 +22,7 @@ mod tests;
 mod unused;
 mod zones;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use config::decode_dynamic::ConfigObjectKind;
@@ -34,6 +34,7 @@ use routing::compile::RuntimeStatus;
 
 pub use self::api_routes::ApiRoute;
 use super::EvaluatedConfig;
+use super::last_good_status::find_unmatched_last_good;
 use super::source_locations::LocationIndex;
 use crate::aggregate::{INTERNAL_PROVIDER, MergedConfig, ObjectId};
 
@@ -90,6 +91,7 @@ impl EvaluatedConfig {
             merged: &self.merged,
             locations: LocationIndex::new(updates),
             is_error_free: !self.diagnostics.iter().any(Diagnostic::is_error),
+            unmatched_last_good: find_unmatched_last_good(&self.runtime, &self.merged),
             now: i64::try_from(now).unwrap_or(i64::MAX),
             findings: BTreeMap::new(),
         }
@@ -104,6 +106,8 @@ struct Linter<'a> {
     locations: LocationIndex<'a>,
     /// Whether the configuration has no errors. A broken object might have referred to anything.
     is_error_free: bool,
+    /// The routers that get no findings, because their active rule is not one that the user wrote.
+    unmatched_last_good: HashSet<ObjectId>,
     /// Unix seconds.
     now: i64,
     findings: BTreeMap<&'static str, FindingGroup>,
@@ -126,7 +130,9 @@ impl<'a> Linter<'a> {
         message: String,
         hint: &str,
     ) {
-        self.report_at(code, id, |places| places.find(id, field), message, hint);
+        if !self.unmatched_last_good.contains(id) {
+            self.report_at(code, id, |places| places.find(id, field), message, hint);
+        }
     }
 
     /// Adds a finding. Its location is looked up only if the finding is listed.
