@@ -13,11 +13,12 @@
 //! - Ingress, ingress-nginx, Traefik's CRDs, Gateway API: `ingress/`, `nginx/`, `crd/`, `gateway/`
 //! - What keeps namespaces apart: `reference_policy/`, `object_store/name_collisions.rs`, and the
 //!   claim on each router (`docs/route-order.md`)
-//! - Guards that a provider cannot apply: `guard_annotations.rs`
+//! - Guards that a provider cannot apply: `guard_annotations.rs`; what a closed route reports: `closed_hint.rs`
 //! - Writes to the API server: `status.rs`, `managed_objects.rs`
 //! - Without an API server: `manifests.rs` for `ferrovia check`, `in_memory.rs` for tests
 
 mod api;
+mod closed_hint;
 mod crd;
 mod gateway;
 mod guard_annotations;

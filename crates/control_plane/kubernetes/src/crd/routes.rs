@@ -12,6 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use super::services::ServiceNaming;
 use super::spec_to_nodes;
 use super::translation::CrdTranslation;
+use crate::closed_hint::with_closed_hint;
 use crate::ingress::ignored_guards::may_be_guard;
 use crate::names::normalize_name;
 use crate::object_store::{Kind, Object, object_id};
@@ -89,7 +90,7 @@ impl CrdTranslation<'_> {
                 for (index, route) in routes.iter().enumerate() {
                     self.fail_closed(index, route, common.clone());
                 }
-                return Err(refusal);
+                return Err(with_closed_hint(refusal));
             }
         };
         let tls = frame.tls.map(|tls| RouterTls {
@@ -132,7 +133,7 @@ impl CrdTranslation<'_> {
             Ok(route) => route,
             Err(refusal) => {
                 self.fail_closed(index, &node, common);
-                return Err(refusal);
+                return Err(with_closed_hint(refusal));
             }
         };
         if route.r#match.is_empty() {
@@ -146,7 +147,7 @@ impl CrdTranslation<'_> {
             Err(refusal) => {
                 let Some(middlewares) = self.take_absent_services() else {
                     self.fail_closed(index, &node, common);
-                    return Err(refusal);
+                    return Err(with_closed_hint(refusal));
                 };
                 // The router refers to a service that does not exist, so a fallback may serve for it.
                 self.report(refusal);

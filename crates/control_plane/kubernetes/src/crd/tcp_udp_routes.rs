@@ -14,6 +14,7 @@ use super::services::ServiceTarget;
 use super::spec_to_nodes;
 use super::tcp_udp_services::ResolvedL4Service;
 use super::translation::CrdTranslation;
+use crate::closed_hint::with_closed_hint;
 use crate::object_store::{Kind, ServicePortRef, UpstreamAddress};
 
 /// The spec fields that apply to all routes.
@@ -113,7 +114,7 @@ impl CrdTranslation<'_> {
                 for (index, route) in routes.iter().enumerate() {
                     self.fail_closed_tcp(index, route, common.clone());
                 }
-                return Err(refusal);
+                return Err(with_closed_hint(refusal));
             }
         };
         let tls = frame.tls.map(|tls| TcpRouterTls {
@@ -146,7 +147,7 @@ impl CrdTranslation<'_> {
             Ok(route) => route,
             Err(refusal) => {
                 self.fail_closed_tcp(index, &node, common);
-                return Err(refusal);
+                return Err(with_closed_hint(refusal));
             }
         };
         if route.r#match.is_empty() {
@@ -156,11 +157,14 @@ impl CrdTranslation<'_> {
                 .with_hint(hint));
         }
         let name = self.naming.tcp_router_name(self.object, index, &route.r#match);
+        let reported_count = self.output.content.diagnostics.len();
         let service =
             self.add_l4_services(&name, &node.location, &services, Self::resolve_tcp_service);
         let is_resolved = self.output.content.configuration.tcp.services.contains_key(&service);
         if !is_resolved && !services.iter().all(|reference| self.is_absent(reference)) {
             self.fail_closed_tcp(index, &node, common);
+            let refusals = self.output.content.diagnostics.split_off(reported_count);
+            self.output.content.diagnostics.extend(refusals.into_iter().map(with_closed_hint));
             return Ok(());
         }
         let router = TcpRouter {

@@ -271,8 +271,10 @@ fn cross_namespace_and_cross_provider_references_need_opt_in() {
     };
     let strict = Settings::default();
     let open = Settings { allow_cross_namespace: true, ..Settings::default() };
-    let picky =
-        Settings { cross_provider_namespaces: Some(vec!["blog".to_owned()]), ..Settings::default() };
+    let picky = Settings {
+        cross_provider_namespaces: Some(vec!["blog".to_owned()]),
+        ..Settings::default()
+    };
     check(&strict, json!({"name": "own"}), Ok("shop-own"));
     check(&strict, json!({"name": "shop-own@kubernetescrd"}), Ok("shop-own@kubernetescrd"));
     check(&strict, json!({"name": "auth@file"}), Ok("auth@file"));

@@ -5,6 +5,7 @@ use config::labels::Labels;
 use config::{Cause, Diagnostic};
 use serde::Deserialize;
 
+use crate::closed_hint::with_closed_hint;
 use crate::object_store::Object;
 
 /// The router annotations of an Ingress.
@@ -99,7 +100,10 @@ fn parse<T: Default + serde::de::DeserializeOwned>(object: &Object) -> ParsedAnn
     let value = decoded.value.take();
     // Traefik: any unknown key drops the whole Ingress.
     let is_safe_to_serve = value.is_some() && decoded.diagnostics.iter().all(is_ignorable);
-    decoded.diagnostics.extend(unknown_section_warnings(object));
+    let diagnostics = decoded.diagnostics.into_iter();
+    let diagnostics =
+        diagnostics.map(|it| if is_ignorable(&it) { it } else { with_closed_hint(it) });
+    let diagnostics = diagnostics.chain(unknown_section_warnings(object)).collect();
     let mut invalid_keys = Vec::new();
     // The routers that fail closed need the valid annotations to match the same requests.
     let annotations = value.unwrap_or_else(|| {
@@ -109,12 +113,7 @@ fn parse<T: Default + serde::de::DeserializeOwned>(object: &Object) -> ParsedAnn
         invalid_keys.extend(keys.map(|(_, key)| key.to_ascii_lowercase()));
         decode(&valid).value.unwrap_or_default()
     });
-    ParsedAnnotations {
-        annotations,
-        is_safe_to_serve,
-        invalid_keys,
-        diagnostics: decoded.diagnostics,
-    }
+    ParsedAnnotations { annotations, is_safe_to_serve, invalid_keys, diagnostics }
 }
 
 /// Warns about annotations outside `router` and `service`. Traefik ignores them, and many clusters

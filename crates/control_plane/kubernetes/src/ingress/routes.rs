@@ -13,6 +13,7 @@ use super::ignored_guards::{
 use super::precedence;
 use super::references::AnnotationReferences;
 use super::spec::{IngressSpec, PathType, Rule, ServiceBackend};
+use crate::closed_hint::closed_hint;
 use crate::guard_annotations::{self, LiteralLocation};
 use crate::names::{normalize_name, quote, short_hash};
 use crate::object_store::{
@@ -113,7 +114,7 @@ impl IngressRouterBuilder<'_> {
         if let Err(ReferenceDenial { message, hint }) =
             self.references(self.object).resolve(&mut annotations.middlewares, options)
         {
-            self.report_invalid(message, &hint, "");
+            self.report_closed(message, &hint, "");
             self.fails_closed = true;
         }
         let is_tls_unknown = annotations.tls.is_none()
@@ -185,7 +186,7 @@ impl IngressRouterBuilder<'_> {
         let field = "spec.defaultBackend";
         let backend = spec.default_backend.as_ref().and_then(|it| it.service.as_ref());
         if backend.is_none() {
-            self.report_invalid(RESOURCE_BACKEND_MESSAGE.to_owned(), "", field);
+            self.report_closed(RESOURCE_BACKEND_MESSAGE.to_owned(), "", field);
         }
         let destination = match backend.filter(|_| !self.fails_closed) {
             Some(backend) => self.add_service("default-backend", backend, field),
@@ -207,10 +208,10 @@ impl IngressRouterBuilder<'_> {
             let matcher = path_matcher(path.path_type, &annotations.path_matcher);
             if matcher.is_none() {
                 let problem = format!("unknown path matcher {:?}", annotations.path_matcher);
-                self.report_invalid(problem, "use Path, PathPrefix or PathRegexp", &field);
+                self.report_closed(problem, "use Path, PathPrefix or PathRegexp", &field);
             }
             if path.backend.service.is_none() {
-                self.report_invalid(RESOURCE_BACKEND_MESSAGE.to_owned(), "", &field);
+                self.report_closed(RESOURCE_BACKEND_MESSAGE.to_owned(), "", &field);
             }
             let backend = path.backend.service.as_ref().filter(|_| matcher.is_some());
             let destination = self.resolve_backend(backend, &field);
@@ -322,7 +323,7 @@ impl IngressRouterBuilder<'_> {
             Ok(_) => Err(format!("no pod of Service {} is ready", backend.name)),
             Err(ServiceResolveError::Service(problem)) => Err(problem),
             Err(error) => {
-                self.report_invalid(error.to_string(), "", field);
+                self.report_closed(error.to_string(), "", field);
                 return Destination::Closed;
             }
         };
@@ -361,10 +362,14 @@ impl IngressRouterBuilder<'_> {
         if let Err(ReferenceDenial { message, hint }) =
             self.references(service).resolve(&mut annotations.middlewares, transport)
         {
-            self.output.warn("invalid-service", message, &hint, service.location(""));
+            self.output.warn("invalid-service", message, &closed_hint(&hint), service.location(""));
             return None;
         }
         is_safe_to_serve.then_some(annotations)
+    }
+
+    fn report_closed(&mut self, problem: String, fix: &str, field: &str) {
+        self.report_invalid(problem, &closed_hint(fix), field);
     }
 
     fn report_invalid(&mut self, problem: String, hint: &str, field: &str) {
