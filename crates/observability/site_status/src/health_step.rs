@@ -117,7 +117,8 @@ fn has_failing_server(state: &ControlPlaneState, now: Moment) -> bool {
 
 /// The steps that follow the last news, so that its end is seen.
 const SETTLING_ROUNDS: u64 = 2;
-/// Certificates expire and files vanish without any news.
+/// While there is no news, only one in this many rounds takes a step. Some must, because certificates
+/// expire and files vanish without any news.
 const QUIET_ROUNDS_MAX: u64 = 10;
 /// With more sites, routing all of them after each change would cost too much.
 const ROUTED_SITES_MAX: usize = 1000;

@@ -340,9 +340,13 @@ fn subject_probes(
 
 /// Returns the time between two evaluations of all sites, which keeps their share of CPU time low.
 fn scaled_pause(state: &ControlPlaneState) -> Duration {
-    Duration::from_millis(2000 + state.runtime.routers.len().min(58_000) as u64)
+    let router_count = u32::try_from(state.runtime.routers.len()).unwrap_or(u32::MAX);
+    (PAUSE_MIN + PAUSE_PER_ROUTER * router_count).min(PAUSE_MAX)
 }
 
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+const PAUSE_PER_ROUTER: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// 200 checks per second: 10,000 sites take 50 of the 120 seconds until an alert's message.
 const CHECK_SPACING: Duration = Duration::from_millis(5);
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
