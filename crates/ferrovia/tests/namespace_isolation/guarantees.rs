@@ -1,4 +1,4 @@
-//! The promises in `docs/guarantees.md`, as checks on who reaches which pod. They use only the
+//! The promises in `docs/access-guarantees.md`, as checks on who reaches which pod. They use only the
 //! model, and compare one cluster's outcomes with another's. Each exemption is a limit on that page.
 
 use std::collections::BTreeSet;
