@@ -33,8 +33,8 @@ pub(crate) struct CheckTarget {
     pub(crate) source_name: String,
     /// A hint in case this is not the intended configuration.
     pub(crate) hint: Option<&'static str>,
-    /// Says which file each candidate replaces.
-    pub(crate) placements: Vec<String>,
+    /// Says which file each candidate replaces, and which Ingresses are not checked.
+    pub(crate) notes: Vec<String>,
     /// The installed files among which the candidates are checked.
     pub(crate) neighbors: Vec<PathBuf>,
 }
@@ -121,7 +121,7 @@ impl CheckTarget {
                 unavailable_sources,
                 source_name: source,
                 hint,
-                placements: Vec::new(),
+                notes: Vec::new(),
                 neighbors: Vec::new(),
             },
             loaded,
@@ -149,6 +149,8 @@ impl CheckTarget {
         if let Some(manifests) = &self.manifests {
             providers.retain(|provider| !provider.name().starts_with("kubernetes"));
             providers.extend(manifests.build_providers(configuration));
+            let unselected = manifests.describe_unselected(configuration);
+            self.notes.extend(unselected.iter().map(|reason| format!("not checked: {reason}")));
         }
         if let Some(compose) = &self.compose {
             providers.retain(|provider| !["swarm", "rancher"].contains(&&*provider.name()));
@@ -189,7 +191,7 @@ impl CheckTarget {
                 }
                 None => directory.place_all(dynamic),
             }
-            self.placements = directory.describe();
+            self.notes.extend(directory.describe());
             self.neighbors = directory.neighbors(dynamic);
             return Ok(Some(directory.into_provider()));
         }

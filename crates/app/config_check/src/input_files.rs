@@ -2,9 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
+use config::decode::schema::{OptionTree, list_options};
 use config::located_tree::ConfigTreeNode;
 use config::parse::{self, FileFormat};
+use config::static_config::StaticConfiguration;
 use kubernetes::Manifests;
 
 /// Input files, grouped by kind.
@@ -179,8 +182,9 @@ impl Kind {
         };
         match () {
             () if has(&["services", "include"]) => Self::Compose,
-            () if has(&STATIC_SECTIONS) => Self::Static,
+            () if has(&MAIN_STATIC_SECTIONS) => Self::Static,
             () if has(&["http", "tcp", "udp", "tls"]) => Self::Dynamic,
+            () if keys.iter().any(|key| STATIC_SCHEMA.child(key).is_some()) => Self::Static,
             // The `file` provider accepts files that contain only comments.
             () if keys.is_empty() && !is_called_compose => Self::Dynamic,
             () => fallback,
@@ -202,8 +206,10 @@ fn top_level_key(line: &str) -> Option<&str> {
 
 /// The recognized file extensions.
 const EXTENSIONS: [&str; 4] = [".yml", ".yaml", ".toml", ".json"];
-/// Sections that occur only in static configurations.
-const STATIC_SECTIONS: [&str; 12] = [
+static STATIC_SCHEMA: LazyLock<OptionTree> =
+    LazyLock::new(|| OptionTree::new(&list_options::<StaticConfiguration>()));
+/// The static sections that decide the kind of a file even if it has dynamic ones too.
+const MAIN_STATIC_SECTIONS: [&str; 12] = [
     "entryPoints",
     "providers",
     "certificatesResolvers",

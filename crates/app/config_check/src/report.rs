@@ -183,7 +183,7 @@ impl CheckReport {
         format!(
             "{}{}{unrelated}{}: {}{}{}",
             diagnostic_output::render_with_links(&diagnostics),
-            String::from_iter(self.target.placements.iter().map(|it| escape_line(it) + "\n")),
+            String::from_iter(self.target.notes.iter().map(|it| escape_line(it) + "\n")),
             escape_line(&self.target.source_name),
             diagnostic_output::format_counts(&diagnostics),
             self.object_counts,

@@ -11,8 +11,8 @@ use provider_api::Provider;
 use serde_json::{Map, Value};
 
 use crate::api::InformerRegistry;
-use crate::nginx_configmap_hints;
-use crate::object_store::{Kind, Object};
+use crate::object_store::{ClusterState, ClusterView, Kind, Object, ObjectChange};
+use crate::{ingress, nginx, nginx_configmap_hints};
 
 /// Kubernetes objects loaded from files, for use without a cluster.
 #[derive(Default)]
@@ -92,6 +92,37 @@ impl Manifests {
     /// Creates the providers for these objects: the configured ones, or else those that the objects
     /// need.
     pub fn build_providers(&self, configuration: &StaticConfiguration) -> Vec<Arc<dyn Provider>> {
+        let informers =
+            InformerRegistry::from_manifests(self.objects.clone(), self.proxy_namespace.clone());
+        crate::upcast(crate::build_providers(&self.with_needed_providers(configuration), informers))
+    }
+
+    /// Returns a sentence for each Ingress that none of those providers selects. That is no finding,
+    /// because another controller may serve it.
+    pub fn describe_unselected(&self, configuration: &StaticConfiguration) -> Vec<String> {
+        let providers = self.with_needed_providers(configuration).providers;
+        let mut cluster = ClusterState::default();
+        cluster.is_partial = true;
+        cluster.apply(self.objects.iter().cloned().map(ObjectChange::Set));
+        let view = ClusterView::new(&cluster);
+        let is_selected = |object: &Object| {
+            providers.kubernetes_ingress.iter().any(|it| ingress::is_selected(it, &view, object))
+                || providers
+                    .kubernetes_ingress_nginx
+                    .iter()
+                    .any(|it| nginx::is_selected(it, &view, object))
+        };
+        let describe = |object: &Arc<Object>| {
+            let class = match class_of(object) {
+                Some(class) => format!("whose class is {class:?}"),
+                None => "which has no ingressClassName".to_owned(),
+            };
+            format!("no enabled provider selects Ingress {}, {class}", object.id)
+        };
+        view.list(Kind::Ingress).filter(|object| !is_selected(object)).map(describe).collect()
+    }
+
+    fn with_needed_providers(&self, configuration: &StaticConfiguration) -> StaticConfiguration {
         let mut configuration = configuration.clone();
         let sections = &mut configuration.providers;
         let is_configured = sections.kubernetes_ingress.is_some()
@@ -112,9 +143,7 @@ impl Manifests {
                 sections.kubernetes_gateway = Some(Default::default());
             }
         }
-        let informers =
-            InformerRegistry::from_manifests(self.objects.clone(), self.proxy_namespace.clone());
-        crate::upcast(crate::build_providers(&configuration, informers))
+        configuration
     }
 }
 
@@ -128,10 +157,17 @@ fn proxy_namespace(workload: &Value) -> Option<String> {
     runs_proxy.then(|| workload["metadata"]["namespace"].as_str().unwrap_or("default").to_owned())
 }
 
-/// Returns `true` if an Ingress was written for ingress-nginx.
-fn is_for_nginx(ingress: &Object) -> bool {
+fn class_of(ingress: &Object) -> Option<&str> {
     let class = ingress.spec.get("ingressClassName").and_then(Value::as_str);
-    let class = class.or_else(|| ingress.annotation("kubernetes.io/ingress.class"));
+    class.or_else(|| ingress.annotation("kubernetes.io/ingress.class"))
+}
+
+/// Returns `true` if an Ingress was written for ingress-nginx, and has not been moved from it.
+fn is_for_nginx(ingress: &Object) -> bool {
+    let class = class_of(ingress);
+    if class == Some(ingress::DEFAULT_CLASS) {
+        return false;
+    }
     let mut annotations = ingress.annotations.keys();
     class.is_some_and(|class| class.contains("nginx"))
         || annotations.any(|name| name.starts_with("nginx.ingress.kubernetes.io/"))

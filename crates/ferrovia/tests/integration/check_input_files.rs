@@ -277,3 +277,74 @@ fn every_static_configuration_is_checked() {
     check(&files, &["good.yml", "bad.yml"], 1, &["nonsense"]);
     check(&files, &["--configFile=bad.yml", "good.yml"], 1, &["nonsense"]);
 }
+
+#[test]
+fn file_with_any_static_option_is_checked_as_static_configuration() {
+    for (name, text) in [
+        ("a.yml", "core: {defaultRuleSyntax: v3}"),
+        ("a.yml", "dataDir: state"),
+        ("a.toml", "[core]\ndefaultRuleSyntax = 'v3'"),
+    ] {
+        check(&[(name, text)], &[name], 0, &["!without the proxy's static configuration"]);
+    }
+    for text in ["cluster: {nmae: a}", "hooks: {nmae: a}", "siteChecks: {nmae: a}"] {
+        check(&[("a.yml", text)], &["a.yml"], 1, &["unknown key", "!Compose"]);
+    }
+    let dynamic = "core: {}\nhttp: {routers: {r: {rule: Host(`a.test`), service: noop@internal}}}";
+    check(&[("a.yml", dynamic)], &["a.yml"], 0, &["belongs to the static", "1 router"]);
+}
+
+#[track_caller]
+fn check_ingress(annotations: &str, class: &str, code: i32, texts: &[&str]) {
+    let manifest = format!(
+        "apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {{name: shop, namespace: shop, annotations: {{{annotations}}}}}
+spec:
+  ingressClassName: {class}
+  defaultBackend: {{service: {{name: shop, port: {{number: 80}}}}}}
+"
+    );
+    check(&[("shop.yaml", &manifest)], &["shop.yaml"], code, texts);
+}
+
+#[test]
+fn finding_that_closes_a_kubernetes_route_says_so() {
+    let closed = ["the route is closed", "1 of them disabled"];
+    let router = "traefik.ingress.kubernetes.io/router";
+    check_ingress(&format!("{router}.middleware: login@file"), "", 1, &closed);
+    check_ingress(&format!("{router}.middlewares: bank-login@kubernetes"), "", 0, &closed);
+    for (kind, rule) in [("IngressRoute", "Host"), ("IngressRouteTCP", "HostSNI")] {
+        let check_route = |spec: &str, route: &str, texts: &[&str]| {
+            let manifest = format!(
+                "apiVersion: traefik.io/v1alpha1
+kind: {kind}
+metadata: {{name: shop, namespace: shop}}
+spec:
+  tls: {{}}
+  {spec}
+  routes:
+    - match: {rule}(`shop.test`)
+      services: [{{name: shop, port: 80}}]
+      {route}
+"
+            );
+            check(&[("shop.yaml", &manifest)], &["shop.yaml"], 0, texts);
+        };
+        check_route("entryPoint: [lan]", "", &closed);
+        check_route("", "middleware: [{name: login}]", &closed);
+        check_route("", "middlewares: [{name: login, namespace: bank}]", &closed);
+        check_route("", "retries: 3", &["unknown key", "!closed", "!disabled"]);
+    }
+}
+
+#[test]
+fn ingress_that_no_provider_selects_is_named_with_its_class() {
+    let nginx = "nginx.ingress.kubernetes.io/proxy-body-size: 8m";
+    let no_class = "no enabled provider selects Ingress shop/shop, which has no ingressClassName";
+    check_ingress(nginx, "", 0, &[no_class, "no errors, no warnings"]);
+    check_ingress("kubernetes.io/ingress.class: kong", "", 0, &["whose class is \"kong\""]);
+    for (annotations, class) in [("", ""), (nginx, "nginx"), (nginx, "traefik")] {
+        check_ingress(annotations, class, 0, &["!no enabled provider", "!no routers"]);
+    }
+}

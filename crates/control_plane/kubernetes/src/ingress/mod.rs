@@ -37,6 +37,11 @@ pub(crate) fn new_provider(
     }
 }
 
+/// Returns `true` if the provider serves the class of an Ingress.
+pub(crate) fn is_selected(settings: &Settings, view: &ClusterView<'_>, ingress: &Object) -> bool {
+    IngressTranslator(settings, None).matches_class(view, ingress)
+}
+
 struct IngressProvider {
     settings: Settings,
     crd_settings: Option<KubernetesCrd>,
@@ -282,5 +287,5 @@ impl IngressTranslator<'_> {
     }
 }
 
-const DEFAULT_CLASS: &str = "traefik";
+pub(crate) const DEFAULT_CLASS: &str = "traefik";
 const CONTROLLER_NAME: &str = "traefik.io/ingress-controller";

@@ -165,7 +165,7 @@ pub(super) fn compare_age(one: &Object, other: &Object) -> Ordering {
     one.created_at.cmp(&other.created_at).then_with(|| other.id.cmp(&one.id))
 }
 
-fn is_selected(settings: &Settings, view: &ClusterView<'_>, ingress: &Object) -> bool {
+pub(crate) fn is_selected(settings: &Settings, view: &ClusterView<'_>, ingress: &Object) -> bool {
     if !settings.watch_namespace_selector.is_empty()
         && view.get(Kind::Namespace, "", &ingress.namespace).is_none()
     {

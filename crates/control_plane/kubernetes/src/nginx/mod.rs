@@ -35,6 +35,7 @@ use provider_api::{Provider, ProviderContext, ProviderFuture};
 use serde_json::{Value, json};
 
 use self::annotations::AnnotationDiagnostic;
+pub(crate) use self::hosts::is_selected;
 use self::hosts::{Host, Ingress};
 use self::middlewares::MiddlewareBuilder;
 use self::names::unique_name;
