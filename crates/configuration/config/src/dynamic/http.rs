@@ -82,7 +82,8 @@ pub struct Router {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub host_namespace: String,
-    /// Internal: the priority against other providers, if `priority` is a place within its own.
+    /// Internal: the priority against other providers, if `priority` is a place within its own. If
+    /// the two are equal, Ferrovia has derived that priority, and the operator has set none.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "is_zero")]
     pub own_priority: i64,
@@ -97,6 +98,21 @@ impl Router {
     pub const PRIORITY_MAX: i64 = i64::MAX - 1000;
     /// The service with which a provider blocks requests. It responds with 404.
     pub const FAIL_CLOSED_SERVICE: &str = "not-served";
+
+    /// Returns `true` unless the priority is the default one, or [stands in](Self::pin_priority) for it.
+    pub fn has_written_priority(&self) -> bool {
+        self.priority != 0 && self.priority != self.own_priority
+    }
+
+    /// Sets the place in the order, for example to keep it when the rule is rewritten. That does not
+    /// count as the operator's choice, which would put the router before a narrower guarded one.
+    pub fn pin_priority(&mut self, priority: i64) {
+        // Both are 0 by default, and equal if the priority has been pinned before.
+        if self.priority == self.own_priority {
+            self.own_priority = priority;
+        }
+        self.priority = priority;
+    }
 }
 
 /// A router's timeouts. Both start when the router receives the request.

@@ -201,7 +201,7 @@ fn inherit_conditions(
     let is_covered = main.rule == "PathPrefix(`/`)"
         || parse_rule(main).zip(parse_rule(path)).is_some_and(|(main, path)| main.covers(&path));
     if !is_covered {
-        path.priority = effective_priority(path);
+        path.pin_priority(effective_priority(path));
         path.rule = format!("({}) && ({})", main.rule, path.rule);
         path.rule_syntax.clone_from(&main.rule_syntax);
         added.push("the rule conditions");

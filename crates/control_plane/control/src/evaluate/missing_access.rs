@@ -72,7 +72,8 @@ impl ClusterAccessRules {
         for (name, router) in own.http.routers.iter().take_while(|_| !missing.is_empty()) {
             let Some(route) = Route::http(name, router, &input) else { continue };
             let Some((rule, message)) = route.exclude(&missing, merged) else { continue };
-            let router = Router { rule, priority: route.priority, ..Router::clone(router) };
+            let mut router = Router { rule, ..Router::clone(router) };
+            router.pin_priority(route.priority);
             result.to_mut().http.routers.insert(name.clone(), router.into());
             findings.push(finding(ConfigObjectKind::Router, merged.configured_name(name), message));
         }

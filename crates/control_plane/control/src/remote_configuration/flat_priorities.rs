@@ -55,10 +55,9 @@ pub(super) fn lower_generated_names(routers: &mut ObjectMap<Arc<Router>>) {
     let lowered = Vec::from_iter(tied.map(|(name, router)| {
         // 0 would stand for the default priority.
         let priority = Some(effective_priority(router).saturating_sub(1)).filter(|it| *it != 0);
-        (
-            name.clone(),
-            Arc::new(Router { priority: priority.unwrap_or(-1), ..Router::clone(router) }),
-        )
+        let mut lowered = Router::clone(router);
+        lowered.pin_priority(priority.unwrap_or(-1));
+        (name.clone(), Arc::new(lowered))
     }));
     routers.extend(lowered);
 }

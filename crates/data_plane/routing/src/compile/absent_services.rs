@@ -24,6 +24,7 @@ use crate::{RouteTarget, RouterIndex};
 pub(super) struct AbsentService {
     guards: Protection,
     names_only_hostnames: bool,
+    is_child: bool,
 }
 
 impl AbsentService {
@@ -47,6 +48,7 @@ impl AbsentService {
         (is_absent && !(input.fails_closed)(kind, name)).then(|| Self {
             guards: input.protection_model().router_protection(name, router),
             names_only_hostnames: names_only_hostnames(router.rule),
+            is_child: !router.parents.is_empty(),
         })
     }
 
@@ -82,10 +84,12 @@ impl AbsentService {
             return true;
         }
         let model = input.protection_model();
+        // Where a child leaves the hostname to its parent, its siblings are the rest of that site.
+        let is_within_site = self.is_child && closed.rule.may_match_host(UNNAMED_HOST);
         let is_accepted = |other: &&IndexedRouter| {
             let guards = || model.protection(ConfigObjectKind::Router, &other.route.name);
-            let is_meant_as_fallback =
-                other.rule.may_match_host(UNNAMED_HOST) || closed.rule.covers(&other.rule);
+            let is_catch_all = !is_within_site && other.rule.may_match_host(UNNAMED_HOST);
+            let is_meant_as_fallback = is_catch_all || closed.rule.covers(&other.rule);
             self.accepts_fallback(!is_meant_as_fallback, guards)
         };
         let others = index.open_routers_beside(&closed.rule, usize::MAX);

@@ -231,7 +231,7 @@ fn has_priority(router: &Router) -> bool {
     let length = default_priority(&router.rule);
     let is_derived =
         router.own_priority == length || router.is_unreadable && router.priority > length;
-    router.priority != 0 && !is_derived
+    router.has_written_priority() && !is_derived
 }
 
 /// The provider whose prefixes also match inside a segment, as in Traefik.

@@ -29,12 +29,15 @@ pub struct ClaimingRouter<'a> {
 impl Placement {
     /// Takes a router's claim, or restores it from the fields that a control node has sent.
     pub fn new(router: &Router) -> Self {
+        // An equal value only marks a priority that the operator has not written.
+        let own_priority =
+            Some(router.own_priority).filter(|it| ![0, router.priority].contains(it));
         let is_flat =
-            router.host_rank != 0 || router.own_priority != 0 || !router.host_namespace.is_empty();
+            router.host_rank != 0 || own_priority.is_some() || !router.host_namespace.is_empty();
         if !is_flat {
             return Self { claim: router.claim.clone(), own_priority: None };
         }
-        let own_priority = Some(router.own_priority).filter(|it| ![0, UNRANKED].contains(it));
+        let own_priority = own_priority.filter(|it| *it != UNRANKED);
         let rank = MatchRank { position: effective_priority(router), ..MatchRank::default() };
         let within_host = (router.own_priority != UNRANKED).then_some(rank);
         let order = (router.host_rank != 0 || own_priority.is_some())

@@ -83,7 +83,11 @@ impl NewestRouters {
                 continue;
             }
             let narrowed = narrow(input, id, &good, newest);
-            let claimed = Router { priority: narrowed.priority, ..router.clone() };
+            let claimed = Router {
+                priority: narrowed.priority,
+                own_priority: narrowed.own_priority,
+                ..router.clone()
+            };
             let is_narrowed = narrowed != good;
             differences.push((
                 id.clone(),
@@ -103,15 +107,17 @@ fn narrow(input: &ClaimInput<'_>, id: &ObjectId, good: &Router, newest: &NewestR
     let mut narrowed = good.clone();
     // A rule that does not parse is a mere typo of the good one, or that would not serve.
     let has_new_rule = newest.router.rule != good.rule && parses(&newest.router);
-    narrowed.priority = match newest.router.priority {
-        _ if newest.has_lost_priority => good.priority,
-        0 if has_new_rule => default_priority(&newest.router.rule),
-        priority => priority,
-    };
+    if !newest.has_lost_priority {
+        (narrowed.priority, narrowed.own_priority) =
+            (newest.router.priority, newest.router.own_priority);
+        if narrowed.priority == 0 && has_new_rule {
+            narrowed.pin_priority(default_priority(&newest.router.rule));
+        }
+    }
     if has_new_rule && (is_tcp || !covers(input, &newest.router, good)) {
         narrowed.rule = format!("({}) && ({})", good.rule, newest.router.rule);
         if narrowed.priority == 0 {
-            narrowed.priority = default_priority(&good.rule);
+            narrowed.pin_priority(default_priority(&good.rule));
         }
         // Rules of two syntaxes may not combine.
         if !parses(&narrowed) {

@@ -336,3 +336,19 @@ tcp: {{routers: {{ssh: {{rule: HostSNI(`{hostname}`), service: gone, tls: {{}}}}
     assert_eq!(hidden("shop"), [""; 0]);
     assert_eq!(hidden("other"), ["any@file"]);
 }
+
+#[test]
+fn absent_child_passes_its_path_to_no_sibling_that_is_wider() {
+    let site = "site: {rule: Host(`a`)}, rest: {rule: PathPrefix(`/`), priority: 1, parentRefs: [site], service: s}";
+    let check = |rule: &str, is_closed: bool| {
+        let child = format!("app: {{rule: {rule}, parentRefs: [site], service: app@docker}}");
+        let cluster = Cluster::with_routers(&format!("{site}, {child}"));
+        assert_eq!(
+            cluster.control_node().runtime.routers["app@file"].fails_closed,
+            is_closed,
+            "{rule}"
+        );
+    };
+    check("PathPrefix(`/metrics`)", true);
+    check("PathPrefix(`/`)", false);
+}

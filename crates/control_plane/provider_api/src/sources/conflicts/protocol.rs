@@ -54,16 +54,14 @@ impl Protocol {
 
     /// Sets the rule and the priority of an HTTP or TCP router.
     pub(super) fn set_match(self, objects: &mut Configuration, name: &str, new: &RouterMatch) {
-        let fields = if self == HTTP {
-            let router = objects.http.routers.get_mut(name).map(Arc::make_mut);
-            router.map(|router| (&mut router.rule, &mut router.priority))
-        } else {
-            let router = objects.tcp.routers.get_mut(name);
-            router.map(|router| (&mut router.rule, &mut router.priority))
-        };
-        if let Some((rule, priority)) = fields {
-            rule.clone_from(&new.rule);
-            *priority = new.priority;
+        if self == HTTP {
+            if let Some(router) = objects.http.routers.get_mut(name).map(Arc::make_mut) {
+                router.rule.clone_from(&new.rule);
+                router.pin_priority(new.priority);
+            }
+        } else if let Some(router) = objects.tcp.routers.get_mut(name) {
+            router.rule.clone_from(&new.rule);
+            router.priority = new.priority;
         }
     }
 

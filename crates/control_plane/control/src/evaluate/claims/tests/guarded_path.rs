@@ -9,7 +9,7 @@ fn mistake_in_a_guarded_router_never_opens_its_path() {
     {
         let others = format!(
             "http: {{routers: {{site: {{rule: '{site}', service: s}}, {neighbor}}}, \
-             middlewares: {{office: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}}}"
+             middlewares: {{{OFFICE}}}}}"
         );
         for selector in SELECTORS {
             let (valid, older) = (guarded_router(selector), guarded_router("PathPrefix(`/old`)"));
@@ -24,6 +24,34 @@ fn mistake_in_a_guarded_router_never_opens_its_path() {
             check(&others, &[&format!("{valid} stray: [")], &["closed"]);
         }
     }
+}
+
+#[test]
+fn rewritten_rule_of_a_site_never_opens_its_guarded_path() {
+    let guarded = guarded_router(SELECTORS[0]);
+    let file = |rule: &str, service: &str| {
+        format!(
+            "http: {{routers: {{site: {{rule: '{rule}', service: {service}}}}}, middlewares: {{{OFFICE}}}}}"
+        )
+    };
+    let long = SITE_RULES[1];
+    for newest in [format!("{long} || Host(`new.a`)"), long.replace("www", "new")] {
+        let mut cluster = Cluster::default();
+        for text in [file(long, "s"), file(&newest, "typo")] {
+            cluster.write_files(&[("others.yml", &text), ("test.yml", &guarded)]);
+            cluster.check("http://a/admin", "admin").check("http://a/", "site");
+        }
+    }
+    // An earlier file takes one hostname from a router of the same name.
+    let first = "http: {routers: {site: {rule: Host(`www.a`), service: s}}}";
+    Cluster::default()
+        .write_files(&[
+            ("first.yml", first),
+            ("others.yml", &file(long, "s")),
+            ("test.yml", &guarded),
+        ])
+        .check("http://a/admin", "admin")
+        .check("http://a/", "site~others");
 }
 
 /// Writes these versions of the guarded router in turn.
@@ -45,6 +73,7 @@ fn guarded_router(selector: &str) -> String {
     )
 }
 
+const OFFICE: &str = "office: {ipAllowList: {sourceRange: [10.0.0.0/8]}}";
 /// The second is longer than the guarded router's rule, and so precedes it.
 const SITE_RULES: [&str; 2] = [
     "Host(`a`)",
