@@ -10,6 +10,10 @@
 //!
 //! A worker that has just been idle has no backlog, so its first polls are neither timed nor
 //! charged. A request without a competitor needs no more than those.
+//!
+//! A stream's second poll usually forwards its response, and may run on a debt of one quantum.
+//! Otherwise a busy worker would start all requests of all connections before it finished any, and
+//! each would find its memory gone from the CPU cache.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -34,6 +38,14 @@ const POLL_COST_MAX: i64 = 8 * QUANTUM;
 const LIGHT_USE_DIVISOR: i64 = 32;
 /// Enough for a connection's task and one of its streams.
 const FREE_POLLS: u8 = 2;
+
+/// What the next poll of a task is likely to do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextPoll {
+    StartRequest,
+    FinishRequest,
+    Other,
+}
 
 #[derive(Clone, Copy)]
 enum CurrentPoll {
@@ -194,7 +206,13 @@ impl TimeShare {
     /// Spawns a task on this share. It cannot be aborted, because later waiters depend on its turn.
     #[inline]
     pub(crate) fn spawn(self: Rc<Self>, future: impl Future<Output = ()> + 'static) {
-        tokio::task::spawn_local(Scheduled { future, share: self, ticket: None, work: None });
+        tokio::task::spawn_local(Scheduled::new(future, self, NextPoll::Other));
+    }
+
+    /// Like [`Self::spawn`], for a task that serves one request.
+    #[inline]
+    pub(crate) fn spawn_request(self: Rc<Self>, future: impl Future<Output = ()> + 'static) {
+        tokio::task::spawn_local(Scheduled::new(future, self, NextPoll::StartRequest));
     }
 
     /// Counts the tasks that are ready, but wait for credit.
@@ -206,6 +224,7 @@ impl TimeShare {
     fn acquire<'a>(
         self: &'a Rc<Self>,
         ticket: &mut Option<u32>,
+        next_poll: NextPoll,
         waker: &Waker,
     ) -> Option<Turn<'a>> {
         let mut waiters = self.waiters.borrow_mut();
@@ -227,6 +246,11 @@ impl TimeShare {
             if self.refill(now) > 0 {
                 return Some(Turn::begin(self, Some(now), false));
             }
+        }
+        if next_poll == NextPoll::FinishRequest && self.credit.get() > -QUANTUM {
+            return Some(Turn::begin(self, Some(now()), false));
+        }
+        if waiters.is_empty() {
             self.join_backlog();
         }
         *ticket = Some(self.next_ticket.get().wrapping_add(waiters.len() as u32));
@@ -296,6 +320,8 @@ impl Drop for Turn<'_> {
         }
         let mut waiters = share.waiters.borrow_mut();
         match waiters.front() {
+            // This poll has run on a debt, ahead of the waiters.
+            Some(_) if share.is_backlogged.get() => {}
             Some(next) if share.credit.get() > 0 => next.wake_by_ref(),
             Some(_) => share.join_backlog(),
             // An idle connection holds no queue.
@@ -311,7 +337,15 @@ pin_project_lite::pin_project! {
         future: F,
         share: Rc<TimeShare>,
         ticket: Option<u32>,
+        next_poll: NextPoll,
         work: Option<Rc<Work>>,
+    }
+}
+
+impl<F> Scheduled<F> {
+    #[inline]
+    fn new(future: F, share: Rc<TimeShare>, next_poll: NextPoll) -> Self {
+        Self { future, share, ticket: None, next_poll, work: None }
     }
 }
 
@@ -320,8 +354,12 @@ impl<F: Future> Future for Scheduled<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let Some(_turn) = this.share.acquire(this.ticket, context.waker()) else {
+        let Some(_turn) = this.share.acquire(this.ticket, *this.next_poll, context.waker()) else {
             return Poll::Pending;
+        };
+        *this.next_poll = match *this.next_poll {
+            NextPoll::StartRequest => NextPoll::FinishRequest,
+            NextPoll::FinishRequest | NextPoll::Other => NextPoll::Other,
         };
         current_work::scope(this.work, || this.future.poll(context))
     }
@@ -383,6 +421,44 @@ mod tests {
     #[test]
     fn scheduler_runs_connections_in_descending_order_of_remaining_budget() {
         assert_eq!(run_order(&[-3, 0, 1], &["a", "b", "c"]), ["c", "b", "a"]);
+    }
+
+    /// Runs two requests of one connection, whose responses arrive at once. The connection has
+    /// `credit` when a response arrives.
+    fn request_order(credit: i64) -> Vec<String> {
+        let runtime = Builder::new_current_thread().build_local(LocalOptions::default());
+        runtime.expect("a runtime").block_on(async {
+            let scheduler = Scheduler::new(Rc::new(CoarseClock::new()));
+            let share = scheduler.new_share();
+            tokio::task::spawn_local(async move { scheduler.run().await });
+            let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
+            for name in ["a", "b"] {
+                let (share, sender) = (Rc::clone(&share), sender.clone());
+                Rc::clone(&share).spawn_request(async move {
+                    share.credit.set(0);
+                    sender.send(format!("start {name}")).expect("a receiver");
+                    // It runs after this poll is charged, so the machine's speed does not matter.
+                    let response =
+                        tokio::task::spawn_local(async move { share.credit.set(credit) });
+                    response.await.expect("no panic");
+                    sender.send(format!("finish {name}")).expect("a receiver");
+                });
+            }
+            drop(sender);
+            let mut order = Vec::new();
+            while receiver.recv_many(&mut order, usize::MAX).await > 0 {}
+            order
+        })
+    }
+
+    #[test]
+    fn started_request_finishes_before_the_next_starts() {
+        assert_eq!(request_order(0), ["start a", "finish a", "start b", "finish b"]);
+    }
+
+    #[test]
+    fn connection_with_a_quantum_of_debt_finishes_nothing_out_of_turn() {
+        assert_eq!(request_order(-QUANTUM)[..2], ["start a", "start b"]);
     }
 
     #[test]

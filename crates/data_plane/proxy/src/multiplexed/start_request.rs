@@ -101,8 +101,13 @@ pub(crate) fn start_stream<C: StreamProtocol>(
         session.set_content_length(stream, length);
     }
     let runners = Rc::clone(session.runners());
-    let runner = runners.assign(StreamJob(Box::new((guard, head))));
-    session.time_share().spawn(async move { runners.run(runner).await });
+    let job = StreamJob(Box::new((guard, head)));
+    session.time_share().spawn_request(async move {
+        // A request that has waited for its turn gets the runner of one that has just finished,
+        // which is still in the CPU cache.
+        let runner = runners.assign(job);
+        runners.run(runner).await;
+    });
 }
 
 /// Counts a stream that ended without its response.
