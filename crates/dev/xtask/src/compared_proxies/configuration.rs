@@ -26,7 +26,11 @@ impl ProxyKind {
             fs::create_dir_all(&folder).context("static file directory")?;
             for (name, length) in FILES {
                 // A sparse file, which reads as zeros.
-                File::create(folder.join(name)).and_then(|it| it.set_len(length)).context(name)?;
+                let path = folder.join(name);
+                File::create(&path).and_then(|it| it.set_len(length)).context(name)?;
+                // The first reader decides the size of its pages in the cache, and so what it costs
+                // to send. That must be the same for all proxies.
+                std::io::copy(&mut File::open(&path)?, &mut std::io::sink()).context(name)?;
             }
         }
         // Writes next to the configuration would wake the proxies that watch it.
