@@ -1,6 +1,6 @@
 //! A mock Consul catalog with blocking queries, written from the API documentation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
@@ -29,16 +29,19 @@ pub struct MockInstance {
     pub status: &'static str,
 }
 
+#[derive(Default)]
 struct Catalog {
     index: u64,
     instances: BTreeMap<String, MockInstance>,
+    /// The IDs that were ever registered for each service.
+    ids_by_service: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl MockConsul {
     /// Listens on a free port until the process exits.
     pub fn start() -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
-        let catalog = Mutex::new(Catalog { index: 1, instances: BTreeMap::new() });
+        let catalog = Mutex::new(Catalog { index: 1, ..Catalog::default() });
         let server =
             Self { address: listener.local_addr()?, state: Arc::new((catalog, Condvar::new())) };
         let serving = server.clone();
@@ -54,7 +57,11 @@ impl MockConsul {
 
     /// Adds an instance, or replaces the one with its ID.
     pub fn register(&self, instance: MockInstance) {
-        self.update(|catalog| _ = catalog.instances.insert(instance.id.clone(), instance));
+        self.update(|catalog| {
+            let ids = catalog.ids_by_service.entry(instance.service.clone()).or_default();
+            ids.insert(instance.id.clone());
+            catalog.instances.insert(instance.id.clone(), instance);
+        });
     }
 
     pub fn deregister(&self, id: &str) {
@@ -105,9 +112,10 @@ impl Catalog {
             return self.instances.values().map(MockInstance::to_check).collect();
         }
         // Other lists, such as that of sidecar proxies, are empty.
-        let service = path.strip_prefix("/v1/health/service/");
-        let instances = self.instances.values().filter(|it| Some(it.service.as_str()) == service);
-        instances.map(MockInstance::to_entry).collect()
+        let service = path.strip_prefix("/v1/health/service/").unwrap_or_default();
+        let ids = self.ids_by_service.get(service).into_iter().flatten();
+        let instances = ids.filter_map(|id| self.instances.get(id));
+        instances.filter(|it| it.service == service).map(MockInstance::to_entry).collect()
     }
 }
 

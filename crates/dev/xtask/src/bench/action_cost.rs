@@ -13,10 +13,22 @@ use super::results::median;
 /// milliseconds.
 pub(super) fn median_cpu_millis(
     proxy: &ProxyProcess,
-    mut action: impl FnMut(u64) -> Result<()>,
+    action: impl FnMut(u64) -> Result<()>,
 ) -> Result<f64> {
-    let times = (1..=RUNS).map(|run| cpu_millis(proxy, || action(run)));
-    Ok(median(times.collect::<Result<_>>()?).unwrap_or_default())
+    Ok(median(time_runs(proxy, action)?).unwrap_or_default())
+}
+
+/// Like [`median_cpu_millis`], but returns the cheapest run. A long action is more likely than a
+/// short one to overlap with periodic work, such as site checks, which would count as its growth.
+pub(super) fn least_cpu_millis(
+    proxy: &ProxyProcess,
+    action: impl FnMut(u64) -> Result<()>,
+) -> Result<f64> {
+    Ok(time_runs(proxy, action)?.into_iter().fold(f64::INFINITY, f64::min))
+}
+
+fn time_runs(proxy: &ProxyProcess, mut action: impl FnMut(u64) -> Result<()>) -> Result<Vec<f64>> {
+    (1..=RUNS).map(|run| cpu_millis(proxy, || action(run))).collect()
 }
 
 /// Waits until the proxy uses less than a hundredth of a core.

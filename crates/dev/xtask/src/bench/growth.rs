@@ -23,8 +23,7 @@ use testkit::wait::wait_for;
 
 use self::sites::Sites;
 use self::sources::Source;
-use super::action_cost::{RUNS, TIMEOUT, median_cpu_millis, wait_until_idle};
-use super::results::median;
+use super::action_cost::{RUNS, TIMEOUT, least_cpu_millis, wait_until_idle};
 use crate::cli_args::Options;
 use crate::compared_proxies::{InstalledProxy, ProxyKind};
 use crate::proxy_fixture::ProxyFixture;
@@ -103,7 +102,7 @@ fn measure(installed: &InstalledProxy, source: Source, count: u64) -> Result<Vec
     proxy.await_ready(TIMEOUT, || (running.publish)(0).is_ok())?;
     proxy.await_ready(TIMEOUT, || is_active(0))?;
     wait_until_idle(&proxy)?;
-    let change = median_cpu_millis(&proxy, |version| {
+    let change = least_cpu_millis(&proxy, |version| {
         (running.publish)(version)?;
         wait_for("the change", TIMEOUT, || Ok(is_active(version).then_some(())))?;
         wait_until_idle(&proxy)
@@ -137,7 +136,7 @@ fn visit_sites(fixture: &ProxyFixture, proxy: &ProxyProcess, sites: Sites) -> Re
 }
 
 fn measure_list(fixture: &ProxyFixture, proxy: &ProxyProcess, path: &str) -> Result<f64> {
-    median_cpu_millis(proxy, |_| {
+    least_cpu_millis(proxy, |_| {
         let mut connection = RawClientConnection::connect(fixture.api_address())?;
         connection.set_io_timeout(TIMEOUT)?;
         let status = connection.get("localhost", path)?.status;
@@ -160,7 +159,8 @@ fn time_command(program: &Path, fixture: &ProxyFixture, arguments: &[&str]) -> R
         ensure!(matches!(output.status.code(), Some(0 | 1)), "{arguments:?}: {error}");
         Ok(started_at.elapsed().as_secs_f64() * 1e3)
     };
-    Ok(median((0..RUNS).map(time).collect::<Result<_>>()?).unwrap_or_default())
+    let times = (0..RUNS).map(time).collect::<Result<Vec<_>>>()?;
+    Ok(times.into_iter().fold(f64::INFINITY, f64::min))
 }
 
 const COMMON_LISTS: [&str; 6] = [
