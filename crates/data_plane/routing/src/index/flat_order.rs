@@ -3,7 +3,8 @@
 //!
 //! Among the routes of one hostname, `priority` is raised until it agrees with the API's order, and
 //! `own_priority` keeps the real one. The fields are set only near routes whose order may differ from
-//! their priorities. All other routers have the same bytes in every release, so control nodes of two
+//! their priorities, and where namespaces meet, because only a guard's own namespace may exempt a
+//! path from it. All other routers have the same bytes in every release, so control nodes of two
 //! releases agree on them.
 
 use std::collections::BTreeMap;
@@ -51,10 +52,10 @@ impl Placement {
 pub fn flatten_claims(routers: &[ClaimingRouter<'_>]) -> Vec<(usize, Router)> {
     let raised = raise_priorities(routers);
     let with_raise = HostSet::new(raised.keys().map(|index| &routers[*index]));
-    let with_wildcard = HostSet::new(yielding_routers(routers));
+    let with_rival = HostSet::new(yielding_routers(routers).chain(sharing_routers(routers)));
     let flatten = |(index, router): (usize, &ClaimingRouter<'_>)| {
         let is_near_raise = with_raise.meets(router.rule);
-        if !is_near_raise && !with_wildcard.meets(router.rule) {
+        if !is_near_raise && !with_rival.meets(router.rule) {
             return None;
         }
         let mut flat = router.settings.clone();
@@ -77,6 +78,10 @@ impl ClaimingRouter<'_> {
     fn order(&self) -> Option<&ApiOrder> {
         self.settings.claim.as_ref()?.order.as_ref()
     }
+
+    fn namespace(&self) -> &str {
+        self.settings.claim.as_ref().map_or("", |claim| &claim.namespace)
+    }
 }
 
 /// Returns the routers whose provider has a more specific hostname.
@@ -90,6 +95,28 @@ fn yielding_routers<'r, 'a>(
         *highest = rank(router).max(*highest);
     }
     routers.iter().filter(move |router| (1..highest[router.provider]).contains(&rank(router)))
+}
+
+/// Returns the routers through which two namespaces may meet: those whose exact hostname has
+/// several, and those with any other kind of hostname if there are several at all.
+fn sharing_routers<'r, 'a>(
+    routers: &'r [ClaimingRouter<'a>],
+) -> impl Iterator<Item = &'r ClaimingRouter<'a>> {
+    let has_several = routers.windows(2).any(|pair| pair[0].namespace() != pair[1].namespace());
+    let mut first_namespaces = HashMap::<&str, &str>::default();
+    routers.iter().filter(move |router| {
+        let mut is_sharing = false;
+        for key in router.rule.index_keys() {
+            is_sharing |= match &key.host {
+                HostKey::Exact(name) => {
+                    *first_namespaces.entry(name).or_insert(router.namespace())
+                        != router.namespace()
+                }
+                HostKey::Wildcard(_) | HostKey::Any => has_several,
+            };
+        }
+        is_sharing
+    })
 }
 
 /// Returns the priorities that must be higher, by the position in `routers`.

@@ -108,10 +108,24 @@ fn fields_of_an_earlier_release_keep_their_order() {
 #[test]
 fn routers_whose_priorities_agree_with_their_order_travel_unchanged() {
     let routers =
-        [("a@ingress", route("shop", 50, EXACT)), ("b@ingress", route("ops", 30, PREFIX))];
+        [("a@ingress", route("shop", 50, EXACT)), ("b@ingress", route("shop", 30, PREFIX))];
     let routers = routers.map(|(name, router)| (name.to_owned(), router));
     let sent = as_data_node_gets_them(&routers);
     assert!(sent.iter().all(|(_, it)| it.host_namespace.is_empty() && it.host_rank == 0));
+}
+
+#[test]
+fn data_node_knows_the_namespaces_that_meet_on_a_hostname() {
+    let check = |guest_rule: &str, expected: [&str; 2]| {
+        let guest = Router { rule: guest_rule.to_owned(), ..route("guest", 30, None) };
+        let routers = [("a@crd".to_owned(), route("shop", 50, None)), ("b@crd".to_owned(), guest)];
+        let sent = as_data_node_gets_them(&routers);
+        assert_eq!([0, 1].map(|it| sent[it].1.host_namespace.as_str()), expected, "{guest_rule}");
+    };
+    for rule in ["Host(`a.test`) && PathPrefix(`/admin/u`)", "Host(`*.test`)", "Path(`/admin/u`)"] {
+        check(rule, ["shop", "guest"]);
+    }
+    check("Host(`b.test`)", ["", ""]);
 }
 
 /// Priorities have gaps and ranks differ, because a raise by one must not decide a tie.
