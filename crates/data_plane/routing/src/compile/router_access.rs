@@ -125,17 +125,12 @@ impl<'a> AccessBuilder<'a> {
     /// Whatever a broken router lists, or has lost, may have been a guard.
     fn closed_guards(&self, router: &Router, route: &Route) -> Option<Arc<Guards>> {
         let options = router.tls.as_ref().map_or("", |tls| tls.options.as_str());
-        let has_resolved_guard = || {
-            let protection = self.model.router_protection(&route.name, router);
-            protection.into_request_guards().checks.iter().any(AccessCheck::is_resolved)
-        };
-        let may_be_guard = |name: &String| {
-            let name = qualify(name, &route.name);
-            self.model.protection(ConfigObjectKind::Middleware, &name).has_guard()
-        };
-        let lists_guard = router.middlewares.iter().any(may_be_guard)
-            || !["", DEFAULT_OPTIONS].contains(&options)
-            || has_resolved_guard();
+        // A missing middleware may be a misspelled guard, on the router or on its service.
+        let may_be_guard =
+            |check: &AccessCheck| check.is_resolved() || check.kind == ConfigObjectKind::Middleware;
+        let protection = self.model.router_protection(&route.name, router);
+        let lists_guard = !["", DEFAULT_OPTIONS].contains(&options)
+            || protection.into_request_guards().checks.iter().any(may_be_guard);
         let may_have_guard = lists_guard || router.is_unreadable || !router.middlewares.is_empty();
         may_have_guard.then(|| closed_guard(!lists_guard))
     }

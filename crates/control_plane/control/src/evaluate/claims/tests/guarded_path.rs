@@ -27,6 +27,24 @@ fn mistake_in_a_guarded_router_never_opens_its_path() {
 }
 
 #[test]
+fn misspelled_guard_on_a_service_never_opens_its_path() {
+    for site in SITE_RULES {
+        let others = format!(
+            "http: {{routers: {{site: {{rule: '{site}', service: s}}}}, middlewares: {{{OFFICE}}}}}"
+        );
+        let guarded = |guard: &str| {
+            format!(
+                "http: {{routers: {{admin: {{rule: 'Host(`a`) && PathPrefix(`/admin`)', \
+                 service: console}}}}, services: {{console: {{middlewares: [{guard}], \
+                 loadBalancer: {{servers: [{{url: 'http://127.0.0.1:1'}}]}}}}}}}}"
+            )
+        };
+        check(&others, &[&guarded("office")], &["admin"]);
+        check(&others, &[&guarded("ofice")], &["closed"]);
+    }
+}
+
+#[test]
 fn rewritten_rule_of_a_site_never_opens_its_guarded_path() {
     let guarded = guarded_router(SELECTORS[0]);
     let file = |rule: &str, service: &str| {
@@ -52,6 +70,44 @@ fn rewritten_rule_of_a_site_never_opens_its_guarded_path() {
         ])
         .check("http://a/admin", "admin")
         .check("http://a/", "site~others");
+}
+
+#[test]
+fn unreadable_path_closes_its_site_only_if_a_middleware_may_deny_a_client() {
+    let check = |middlewares: &str, expected| {
+        for selector in ["PathPrefix(``)", "PathRegexp(`*.js`)", "Header(`X-Beta`)"] {
+            Cluster::with_file(&format!(
+                "http:
+  routers: {{api: {{rule: 'Host(`shop`) && {selector}', middlewares: [{middlewares}], service: s}}}}
+  middlewares:
+    {OFFICE}
+    gzip: {{compress: {{}}}}
+    strip: {{stripPrefix: {{prefixes: [/api]}}}}
+    banned: {{denyip: {{ipDenyList: [127.0.0.0/8]}}}}
+    invalid: {{ipAlowList: {{sourceRange: [10.0.0.0/8]}}}}
+    harmless-chain: {{chain: {{middlewares: [gzip]}}}}
+    guarded-chain: {{chain: {{middlewares: [gzip, office]}}}}"
+            ))
+            .check("http://shop/", expected);
+        }
+    };
+    for middlewares in ["gzip", "gzip, strip", "harmless-chain"] {
+        check(middlewares, "shop");
+    }
+    for middlewares in ["gzip, office", "guarded-chain", "banned", "invalid", "gone", "gz@docker"] {
+        check(middlewares, "closed");
+    }
+}
+
+#[test]
+fn finding_of_a_closed_narrower_guard_names_the_site_that_precedes_it() {
+    let cluster = Cluster::with_routers(&format!(
+        "site: {{rule: '{}', service: s}}, old: {{rule: Host(`a`), middlewares: [gone], service: s}}",
+        SITE_RULES[1]
+    ));
+    cluster.check("http://a/", "closed").check("http://www.a/", "site");
+    let findings = &cluster.control_node().diagnostics;
+    assert!(findings.iter().any(|it| it.to_string().contains(r#""site@file""#)), "{findings:#?}");
 }
 
 /// Writes these versions of the guarded router in turn.
