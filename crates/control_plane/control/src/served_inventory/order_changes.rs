@@ -41,7 +41,7 @@ pub(super) fn describe_weaker_duplicates(next: &ControlPlaneState) -> Vec<String
             }
         }
     }
-    // A backup of a file may have an old hostname, and no login yet.
+    // A backup without the login is closed if it has the same servers, but it may name them otherwise.
     let merged = evaluated.merged();
     let http = merged.routers.keys().map(|name| (Kind::Router, name));
     let tcp = merged.configuration.tcp.routers.keys().map(|name| (Kind::TcpRouter, name));

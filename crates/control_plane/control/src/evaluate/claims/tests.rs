@@ -2,6 +2,7 @@
 
 mod guarded_path;
 mod shared_names;
+mod stale_copies;
 
 use config::Diagnostic;
 use config::decode_dynamic::decode_text;

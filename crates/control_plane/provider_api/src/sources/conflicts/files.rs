@@ -18,6 +18,7 @@ use super::protocol::{Protocol, RouterMatch, UDP, is_middleware};
 use super::references::{local_name, references};
 use super::resolution::{Resolution, ResolvedSource};
 use super::source_scope::{ExternalObjects, SourceScope};
+use super::stale_copies::{StaleCopy, StaleCopySearch};
 use crate::sources::SourceState;
 
 /// Returns the sources to merge, and all names whose definitions the result depends on.
@@ -35,11 +36,11 @@ pub(in crate::sources) fn resolve_files<'a>(
     };
     let mut candidates = Vec::new();
     // Routers come first, because the references of one that is overridden do not count.
-    for shared in &names {
-        // A UDP router has no hostnames, so the first one always overrides the others.
-        if let Some(protocol) = Protocol::of_router(shared.kind).filter(|it| *it != UDP) {
-            resolver.resolve_router(protocol, shared);
-        }
+    let routers = names.iter().filter_map(|it| Some((Protocol::of_router(it.kind)?, it)));
+    // A UDP router has no hostnames, so the first one always overrides the others.
+    let routers = Vec::from_iter(routers.filter(|(protocol, _)| *protocol != UDP));
+    for &(protocol, shared) in &routers {
+        resolver.resolve_router(protocol, shared);
     }
     for shared in names.iter().filter(|shared| Protocol::of_router(shared.kind).is_none()) {
         let independent = resolver.independent_sources(shared);
@@ -50,9 +51,11 @@ pub(in crate::sources) fn resolve_files<'a>(
         let count = candidates.len();
         candidates.retain(|&(shared, source)| !resolver.rename_if_different(shared, source));
         if candidates.len() == count {
-            return (resolver.resolution.into_sources(), resolver.consulted.into_inner());
+            break;
         }
     }
+    resolver.close_stale_copies(&routers);
+    (resolver.resolution.into_sources(), resolver.consulted.into_inner())
 }
 
 struct FileResolver<'a> {
@@ -97,6 +100,24 @@ impl<'a> FileResolver<'a> {
                 self.resolution.report(source, shared, &outcome);
             }
             host_rules.into_iter().for_each(|rule| named.add(rule));
+        }
+    }
+
+    /// Closes the renamed routers that would bypass a guard. All other names must be resolved.
+    fn close_stale_copies(&mut self, routers: &[(Protocol, &SharedName<'a>)]) {
+        let mut search = StaleCopySearch::new(&self.resolution, &self.consulted);
+        let copies = routers.iter().map(|&(protocol, it)| (it, search.find(protocol, it)));
+        for (shared, copies) in Vec::from_iter(copies) {
+            for StaleCopy { source, bypassed: (original, router) } in copies {
+                let file = content(self.resolution.definitions.states[original]).file();
+                let outcome = format!(
+                    "this definition is closed, because it would reach the servers of the router \
+                     {router:?} in {file} without its access control"
+                );
+                self.resolution.edits[source].doubtful_routers.push((shared.kind, shared.name));
+                self.resolution.withdraw_report(source, shared);
+                self.resolution.report_with_hint(source, shared, &outcome, STALE_COPY_HINT);
+            }
         }
     }
 
@@ -247,3 +268,6 @@ impl ProtectionModel for FileScope<'_, '_> {
         middleware.plugin_name().is_none().then(|| middleware.access_restriction())
     }
 }
+
+const STALE_COPY_HINT: &str =
+    "move a backup out of the directory, or rename the router if it is meant to serve";

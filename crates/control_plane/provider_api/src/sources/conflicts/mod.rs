@@ -6,7 +6,7 @@
 //!
 //! - The rules for containers, tasks and catalog entries: `containers.rs`, with `instances.rs`,
 //!   `shared_services.rs` and `rolling_updates.rs`
-//! - The rules for files: `files.rs`, with `hostnames.rs`
+//! - The rules for files: `files.rs`, with `hostnames.rs`, `stale_copies.rs` and `resolved_files.rs`
 //! - Who defines a name, and what an object refers to: `definitions.rs`, `references.rs`
 //! - Generated names, and the changes to each source: `resolution.rs`, `source_edits.rs`
 //! - The access control of a source's objects: `source_scope.rs`
@@ -20,10 +20,12 @@ mod instances;
 mod protocol;
 mod references;
 mod resolution;
+mod resolved_files;
 mod rolling_updates;
 mod shared_services;
 mod source_edits;
 mod source_scope;
+mod stale_copies;
 
 pub(super) use self::containers::resolve_containers;
 pub(super) use self::files::resolve_files;

@@ -37,7 +37,7 @@ pub(super) struct Resolution<'a> {
 }
 
 impl<'a> Resolution<'a> {
-    /// `hint` is that of all findings.
+    /// `hint` is the default for findings.
     pub(super) fn new(definitions: Definitions<'a>, hint: &'static str) -> Self {
         let edits = definitions.states.iter().map(|_| SourceEdits::default()).collect();
         Self { definitions, edits, name_counts: HashMap::new(), hint }
@@ -96,6 +96,16 @@ impl<'a> Resolution<'a> {
 
     /// Reports what becomes of a source's definition of a name that an earlier source has too.
     pub(super) fn report(&mut self, source: usize, shared: &SharedName<'_>, outcome: &str) {
+        self.report_with_hint(source, shared, outcome, self.hint);
+    }
+
+    pub(super) fn report_with_hint(
+        &mut self,
+        source: usize,
+        shared: &SharedName<'_>,
+        outcome: &str,
+        hint: &'static str,
+    ) {
         let SharedName { kind, name, .. } = *shared;
         let locate =
             |source: usize| content(self.definitions.states[source]).location(kind, name, "");
@@ -106,8 +116,14 @@ impl<'a> Resolution<'a> {
         let diagnostic = Diagnostic::warning("duplicate-name", message)
             .with_object((kind, name))
             .with_location(locate(source))
-            .with_hint(self.hint);
+            .with_hint(hint);
         self.edits[source].diagnostics.push(diagnostic);
+    }
+
+    /// Removes the finding about a definition whose outcome has changed.
+    pub(super) fn withdraw_report(&mut self, source: usize, shared: &SharedName<'_>) {
+        let object = Some((shared.kind, shared.name));
+        self.edits[source].diagnostics.retain(|it| it.dynamic_object() != object);
     }
 
     pub(super) fn into_sources(self) -> Vec<ResolvedSource<'a>> {

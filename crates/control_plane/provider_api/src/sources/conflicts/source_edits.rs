@@ -32,7 +32,8 @@ pub(super) struct SourceEdits<'a> {
     pub(super) matches: Vec<(Protocol, &'a str, RouterMatch)>,
     /// The invalid routers that no last known good version may replace.
     pub(super) closed: Vec<(Kind, &'a str)>,
-    /// The renamed routers that fail closed, because an earlier file may be meant to override them.
+    /// The renamed routers that fail closed, because an earlier file may be meant to override them,
+    /// or because they may be stale copies.
     pub(super) doubtful_routers: Vec<(Kind, &'a str)>,
     pub(super) diagnostics: Vec<Diagnostic>,
 }

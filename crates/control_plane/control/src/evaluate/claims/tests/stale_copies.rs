@@ -1,0 +1,110 @@
+//! A later file with a router of the same name, for another hostname.
+
+use super::Cluster;
+
+/// Returns a file with these routers, and with a service `app` for one server.
+fn file(routers: &str, url: &str) -> String {
+    format!(
+        "http:
+  routers: {{{routers}}}
+  services: {{app: {{loadBalancer: {{servers: [{{url: '{url}'}}]}}}}}}
+  middlewares: {{office: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}"
+    )
+}
+
+#[track_caller]
+fn check(first: &str, later: &str, expected: &str) -> Cluster {
+    let mut cluster = Cluster::default();
+    cluster.write_files(&[("a.yml", first), ("b.yml", later)]).check("http://old/", expected);
+    cluster
+}
+
+#[test]
+fn copy_without_the_access_control_of_the_same_servers_is_closed() {
+    for routers in [
+        GUARDED,
+        "web: {rule: 'Host(`new`) && ClientIP(`10.0.0.0/8`)', service: app}",
+        "web: {rule: Host(`new`), entryPoints: [office], service: app}",
+        "web: {rule: Host(`new`), service: app}, \
+         admin: {rule: 'Host(`new`) && Path(`/admin`)', middlewares: [office], service: app}",
+    ] {
+        let first = file(routers, "http://app");
+        check(&first, &file(PUBLIC, "http://app"), "closed");
+        check(&first, &file(PUBLIC, "http://APP:80/").replace("app", "earlier"), "closed");
+        check(&first, &format!("http: {{routers: {{{PUBLIC}}}}}"), "closed");
+        check(&first, &file(PUBLIC, "http://other"), "web~b");
+    }
+}
+
+#[test]
+fn finding_names_the_router_that_a_copy_would_bypass() {
+    let cluster = check(&file(GUARDED, "http://app"), &file(PUBLIC, "http://app"), "closed");
+    cluster.check("http://new/", "web");
+    let findings = &cluster.control_node().diagnostics;
+    let says = |text: &str| findings.iter().any(|it| it.message.contains(text));
+    assert!(says(r#"router "web" in a.yml without its access control"#), "{findings:#?}");
+    assert!(!says("serves as"), "{findings:#?}");
+}
+
+#[test]
+fn copy_that_bypasses_nothing_serves() {
+    let (guarded, public) = (GUARDED.replace("new", "old"), PUBLIC.replace("old", "new"));
+    check(&file(&public, "http://app"), &file(PUBLIC, "http://app"), "web~b");
+    // The first file's guard overrides the stale one.
+    let stale = file(&guarded, "http://app").replace("10.0.0.0/8", "0.0.0.0/1");
+    check(&file(GUARDED, "http://app"), &stale, "web~b");
+}
+
+#[test]
+fn closed_copy_leaves_no_path_to_a_wider_router() {
+    let block = "web: {rule: 'Host(`shop`) && Path(`/admin`)', service: app}";
+    Cluster::default()
+        .write_files(&[
+            ("a.yml", &file(GUARDED, "http://app")),
+            ("b.yml", &file(block, "http://app")),
+        ])
+        .check("http://shop/admin", "closed")
+        .check("http://shop/", "shop");
+}
+
+#[test]
+fn guard_of_a_parent_counts() {
+    let site = |host: &str, middlewares: &str| {
+        let routers = format!(
+            "site: {{rule: Host(`{host}`), middlewares: [{middlewares}]}}, \
+             web: {{rule: Path(`/`), parentRefs: [site], service: app}}"
+        );
+        file(&routers, "http://app")
+    };
+    for (middlewares, is_closed) in [("", true), ("office", false)] {
+        let mut cluster = Cluster::default();
+        cluster.write_files(&[
+            ("a.yml", &site("new", "office")),
+            ("b.yml", &site("old", middlewares)),
+        ]);
+        let child = &cluster.control_node().runtime.routers["web~b@file"];
+        assert_eq!(child.fails_closed, is_closed, "{middlewares}");
+    }
+}
+
+#[test]
+fn neither_a_new_guard_nor_a_later_mistake_leaves_the_copy_open() {
+    let (guarded, copy) = (file(GUARDED, "http://app"), file(PUBLIC, "http://app"));
+    for (from, to) in [
+        ("service: app", "service: ap"),
+        ("service: app", "servce: app"),
+        ("[office]", "[ofice]"),
+        ("middlewares: [", "midlewares: ["),
+        ("servers", "sever"),
+        ("http://", "htp://"),
+    ] {
+        let mut cluster = check(&guarded.replace("[office]", "[]"), &copy, "web~b");
+        for first in [guarded.clone(), guarded.replace(from, to)] {
+            cluster.write_files(&[("a.yml", &first), ("b.yml", &copy)]);
+            cluster.check("http://old/", "closed");
+        }
+    }
+}
+
+const GUARDED: &str = "web: {rule: Host(`new`), middlewares: [office], service: app}";
+const PUBLIC: &str = "web: {rule: Host(`old`), service: app}";

@@ -1,0 +1,187 @@
+//! Finds the routers that would publish the servers of an earlier namesake without its guards.
+//!
+//! A backup of a file may have an old hostname, and no login yet. Such a router is closed, and not
+//! ignored, because it may itself keep clients from a path of a wider router.
+
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use config::decode_dynamic::ConfigObjectKind as Kind;
+use config::protection::{Protection, RouterView};
+
+use super::definitions::SharedName;
+use super::protocol::Protocol;
+use super::references::local_name;
+use super::resolution::Resolution;
+use super::resolved_files::{Destination, Destinations, ResolvedFile};
+
+pub(super) struct StaleCopySearch<'r, 'a> {
+    resolution: &'r Resolution<'a>,
+    consulted: &'r RefCell<HashSet<(Kind, String)>>,
+    /// The guarded routers of an earlier file whose names a later file lacks, by kind and files.
+    added_routers: HashMap<(Kind, usize, usize), Vec<(&'a str, Destinations)>>,
+}
+
+/// A router that must not serve.
+pub(super) struct StaleCopy<'a> {
+    pub(super) source: usize,
+    /// The file and the name of the router whose access control it lacks.
+    pub(super) bypassed: (usize, &'a str),
+}
+
+impl<'r, 'a> StaleCopySearch<'r, 'a> {
+    pub(super) fn new(
+        resolution: &'r Resolution<'a>,
+        consulted: &'r RefCell<HashSet<(Kind, String)>>,
+    ) -> Self {
+        Self { resolution, consulted, added_routers: HashMap::new() }
+    }
+
+    /// Compares each renamed router with the first one of its name that has the same server.
+    pub(super) fn find(
+        &mut self,
+        protocol: Protocol,
+        shared: &SharedName<'a>,
+    ) -> Vec<StaleCopy<'a>> {
+        let (mut first_users, mut copies) = (HashMap::new(), Vec::new());
+        for &source in &shared.sources {
+            if source != shared.sources[0] && !self.resolution.is_renamed(source, shared) {
+                continue;
+            }
+            let file = self.file(source);
+            let router = file.router(protocol, shared.name);
+            // A parent has no servers. Its children are compared, with its guards.
+            if router.service.is_empty() && !router.is_unreadable {
+                continue;
+            }
+            let own = file.destinations(protocol, router.service);
+            let originals = own.known.iter().filter_map(|it| first_users.get(it).copied());
+            let bypassed = BTreeSet::from_iter(originals).into_iter().find_map(|original| {
+                let name = self.find_bypassed(protocol, shared.name, (original, source), &own)?;
+                Some((original, name))
+            });
+            copies.extend(bypassed.map(|bypassed| StaleCopy { source, bypassed }));
+            let presumed = own.is_incomplete.then(|| self.presume_destinations(protocol, source));
+            for destination in own.known.into_iter().chain(presumed.into_iter().flatten()) {
+                first_users.entry(destination).or_insert(source);
+            }
+        }
+        copies
+    }
+
+    /// Returns a router of the file `original` whose access control the router `name` of `copy`
+    /// lacks: its namesake, or one that was added since, such as a login for a path.
+    fn find_bypassed(
+        &mut self,
+        protocol: Protocol,
+        name: &'a str,
+        (original, copy): (usize, usize),
+        destinations: &Destinations,
+    ) -> Option<&'a str> {
+        let (original, copy) = (self.file(original), self.file(copy));
+        let own = lineage(copy, protocol, name);
+        let has_guards = |other: &Ancestor<'_>| {
+            other.guards.checks.iter().all(|check| {
+                let wanted = Protection { checks: vec![check.clone()] };
+                is_always_passed(&own, |it| it.guards.includes(&wanted))
+            })
+        };
+        let has_limits = |other: &Ancestor<'_>| {
+            is_always_passed(&own, |it| it.router.keeps_client_limits_of(&other.router))
+        };
+        if !lineage(original, protocol, name).iter().all(|it| has_guards(it) && has_limits(it)) {
+            return Some(name);
+        }
+        let definitions = &self.resolution.definitions;
+        let key = (protocol.router, original.source, copy.source);
+        let added = self.added_routers.entry(key).or_insert_with(|| {
+            let mut names = definitions.names(original.source, protocol.router);
+            names.retain(|name| {
+                !definitions.defines(copy.source, protocol.router, name)
+                    && original.guards(protocol, name).has_guard()
+            });
+            let service = |name| original.router(protocol, name).service;
+            names.into_iter().map(|it| (it, original.destinations(protocol, service(it)))).collect()
+        });
+        let is_bypassed = |(name, others): &&(&'a str, Destinations)| {
+            (others.is_incomplete || !others.known.is_disjoint(&destinations.known))
+                && !lineage(original, protocol, name).iter().all(has_guards)
+        };
+        added.iter().find(is_bypassed).map(|(name, _)| *name)
+    }
+
+    /// Returns what a router may have reached before a mistake hid it, so that no typo opens a copy.
+    /// That is any service of its file, or of a file without routers. An unreadable service may
+    /// have had the servers of any other of its name.
+    fn presume_destinations(&self, protocol: Protocol, source: usize) -> Vec<Destination> {
+        let definitions = &self.resolution.definitions;
+        let all_files = 0..definitions.states.len();
+        let may_be_used =
+            |&it: &usize| it == source || definitions.names(it, protocol.router).is_empty();
+        let mut presumed = Vec::new();
+        for owner in all_files.clone().filter(may_be_used) {
+            for name in definitions.names(owner, protocol.service) {
+                let found = self.file(owner).destinations(protocol, name);
+                if found.is_incomplete {
+                    let namesake = |file| Destination::Service(name.to_owned(), Some(file));
+                    presumed.extend(all_files.clone().map(namesake));
+                }
+                presumed.extend(found.known);
+            }
+        }
+        presumed
+    }
+
+    fn file(&self, source: usize) -> ResolvedFile<'r, 'a> {
+        ResolvedFile { resolution: self.resolution, consulted: self.consulted, source }
+    }
+}
+
+/// A router that a request may pass.
+struct Ancestor<'a> {
+    /// Without the parents that were found.
+    router: RouterView<'a>,
+    guards: Protection,
+    /// Their positions in the lineage.
+    parents: Vec<usize>,
+}
+
+/// Returns a router, followed by its ancestors.
+fn lineage<'a>(file: ResolvedFile<'_, 'a>, protocol: Protocol, name: &'a str) -> Vec<Ancestor<'a>> {
+    let (mut names, mut ancestors) = (vec![(file.source, name)], Vec::new());
+    while let Some(&(source, name)) = names.get(ancestors.len()) {
+        let file = ResolvedFile { source, ..file };
+        let mut router = file.router(protocol, name);
+        let find_parent = |reference: &'a String| {
+            let parent = local_name(reference, file.resolution.definitions.provider)?;
+            Some((file.owner(protocol.router, parent)?, parent))
+        };
+        let found: Option<Vec<_>> = router.parents.iter().map(find_parent).collect();
+        if found.is_some() {
+            router.parents = &[];
+        }
+        let mut parents = Vec::new();
+        for parent in found.unwrap_or_default() {
+            let position = names.iter().position(|it| *it == parent);
+            parents.push(position.unwrap_or(names.len()));
+            names.extend(position.is_none().then_some(parent));
+        }
+        ancestors.push(Ancestor { router, guards: file.guards(protocol, name), parents });
+    }
+    ancestors
+}
+
+/// Returns `true` if every way to the first router of a lineage passes one that is `wanted`.
+fn is_always_passed(lineage: &[Ancestor<'_>], wanted: impl Fn(&Ancestor<'_>) -> bool) -> bool {
+    let (mut pending, mut visited) = (vec![0], HashSet::new());
+    while let Some(position) = pending.pop() {
+        let ancestor = &lineage[position];
+        if visited.insert(position) && !wanted(ancestor) {
+            if ancestor.parents.is_empty() {
+                return false;
+            }
+            pending.extend(&ancestor.parents);
+        }
+    }
+    true
+}
