@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::{Diagnostic, Severity};
+use config::{Cause, Diagnostic, Severity};
 
 use crate::group_diagnostics;
 
@@ -55,9 +55,7 @@ impl DiagnosticLogger {
         let mut changes = Vec::new();
         let mut now = BTreeMap::new();
         for diagnostic in diagnostics {
-            // The text includes the hint, which says what serves meanwhile. That changes when a
-            // grace period ends.
-            let text = diagnostic.to_string();
+            let text = identifying_text(diagnostic);
             let subject = (diagnostic.object.as_deref().map(str::to_owned), diagnostic.code);
             let is_known = self.logged.contains_key(&text);
             if now.insert(text, subject).is_none() && !is_known {
@@ -81,6 +79,17 @@ impl DiagnosticLogger {
         );
         changes
     }
+}
+
+/// Returns the text whose change makes a diagnostic new. That includes the hint, which says what
+/// serves meanwhile, and changes when a grace period ends.
+fn identifying_text(diagnostic: &Diagnostic) -> String {
+    let mut identity = diagnostic.clone();
+    // The hint of a failed order has the time of the next attempt, which changes at each retry.
+    if matches!(diagnostic.cause(), Some(Cause::Certificate { .. })) {
+        identity.hint = None;
+    }
+    identity.to_string()
 }
 
 fn log(diagnostic: &Diagnostic) {
@@ -135,6 +144,20 @@ mod tests {
             assert_eq!(reporter.track_changes(&found), [DiagnosticChange::Found(&found[0])]);
             assert_eq!(reporter.track_changes(&found), []);
         }
+    }
+
+    #[test]
+    fn failed_order_is_logged_again_only_when_its_cause_changes() {
+        let mut reporter = DiagnosticLogger::default();
+        let mut count_changes = |message: &str, time: &str| {
+            let failure = Diagnostic::error("certificate-not-ordered", message)
+                .caused_by(Cause::Certificate { domains: vec!["a.test".to_owned()] })
+                .with_hint(format!("the next attempt is at {time}"));
+            reporter.track_changes(&[failure]).len()
+        };
+        assert_eq!(count_changes("connection refused", "10:00"), 1);
+        assert_eq!(count_changes("connection refused", "10:01"), 0);
+        assert_eq!(count_changes("rate limited", "11:00"), 1);
     }
 
     #[test]
