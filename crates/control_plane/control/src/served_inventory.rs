@@ -159,15 +159,18 @@ impl ServedInventory {
         let routers = self.http.iter().chain(&self.tcp).chain(&self.udp);
         let served: BTreeSet<&str> = routers.map(|router| router.written.as_str()).collect();
         let claimants: BTreeSet<&Claimant> = evaluated.merged().claims.values().collect();
+        let narrower_guards = evaluated.closed_narrower_guards();
         let mut losses = Vec::new();
         for (claimant, hidden) in &evaluated.closed_routes.0 {
             let Some(hidden) = hidden.as_deref().filter(|it| served.contains(it)) else { continue };
             let subject = match claimant {
-                // A served router is reported as lost, and a guarded one is closed already.
+                // A served router is reported as lost, and a guarded one is closed already. But
+                // as a narrower guard, it got no request.
                 Claimant::Router(id)
                     if !claimants.contains(claimant)
                         && (served.contains(id.name.as_str())
-                            || evaluated.was_always_closed(id)) =>
+                            || evaluated.was_always_closed(id)
+                                && !narrower_guards.contains(id)) =>
                 {
                     continue;
                 }

@@ -35,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use config::decode_dynamic::ConfigObjectKind;
 use config::protection::ProtectionModel;
 use config::static_config::StaticConfiguration;
 use config::{Diagnostic, Severity};
@@ -245,7 +246,8 @@ pub(crate) fn evaluate_with_policy(
         compiled = next;
         broken = last_good::broken_objects(&compiled.runtime_status, &merged);
     }
-    let closed_routes = ClosedRoutes::new(&compiled.runtime_status, &merged, &broken);
+    let closed_routes =
+        ClosedRoutes::new(&compiled.runtime_status, &compiled.snapshot, &merged, &broken);
     merged.diagnostics.extend(closed_routes.text_findings());
     let closed_routers =
         closed_routers::list_protected(&merged, &broken, &compiled.runtime_status, &inputs);
@@ -339,6 +341,14 @@ impl EvaluatedConfig {
             false => self.closed_routers.contains(id) && !router.limits_client_addresses(),
         };
         was_closed && !has_lost_priority
+    }
+
+    /// Returns the closed routers that get requests of a site which precedes them. Version 0.2 left
+    /// those requests to the site.
+    pub(crate) fn closed_narrower_guards(&self) -> BTreeSet<ObjectId> {
+        let takeovers = claims::find_closed_takeovers(&self.compiled.snapshot);
+        let names = takeovers.keys().map(|name| self.merged.configured_name(name));
+        names.map(|name| ObjectId::new(ConfigObjectKind::Router, name)).collect()
     }
 
     /// Returns the objects that failed to build.

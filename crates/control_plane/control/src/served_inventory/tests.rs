@@ -127,7 +127,7 @@ fn losses_from_0_2(routers_by_file: &[&str]) -> Vec<String> {
         let text = format!(
             "http:
   routers: {{{routers}}}
-  services: {{app: {{loadBalancer: {{servers: [{{url: 'http://app'}}]}}}}}}
+  services: {{app: {{loadBalancer: {{servers: [{{url: 'http://app{number}'}}]}}}}}}
   middlewares: {{login: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}"
         );
         ConfigFragment { name: name.as_str().into(), content: Ok(decode_config(&text, &name)) }
@@ -165,4 +165,26 @@ fn router_of_an_absent_container_is_reported_unless_a_twin_takes_its_requests() 
         let with_twin = format!("{routers}, twin: {{{common}, priority: 99, service: app}}");
         assert_eq!(losses_from_0_2(&[&with_twin]), [""; 0], "{condition}");
     }
+}
+
+#[test]
+fn broken_router_is_reported_if_it_wins_only_as_the_narrower_guard() {
+    let losses = |site_rule: &str, leftover: &str| {
+        losses_from_0_2(&[&format!(
+            "site: {{entryPoints: [web], rule: '{site_rule}', service: app}}, \
+             old: {{entryPoints: [web], {leftover}}}"
+        )])
+    };
+    let long = "Host(`a`) || Host(`www.a`) || Host(`an-alias.example.org`)";
+    for mistake in ["middlewares: [gone], service: app", "middlewares: [login], service: gone"] {
+        let on_path = format!("rule: 'Host(`a`) && PathPrefix(`/x`)', {mistake}");
+        for leftover in [&format!("rule: Host(`a`), {mistake}"), &on_path] {
+            let found = losses(long, leftover);
+            let names_both = |loss: &str| loss.contains("old@file") && loss.contains("site@file");
+            assert!(matches!(&found[..], [loss] if names_both(loss)), "{leftover}: {found:?}");
+        }
+        // Version 0.2 closed this path too.
+        assert_eq!(losses("Host(`a`)", &on_path), [""; 0], "{mistake}");
+    }
+    assert_eq!(losses(long, "rule: Host(`a`), service: gone"), [""; 0]);
 }

@@ -10,8 +10,10 @@
 //! - `written_router.rs` collects the routers, from objects, stray values and unparsable files
 //! - [`crate::broken_text`] reads their rules
 //! - `rolled_back.rs` limits last known good versions to the requests of the newest text
+//! - `takeovers.rs` finds the sites from which a closed router takes requests as the narrower guard
 
 mod rolled_back;
+mod takeovers;
 #[cfg(test)]
 mod tests;
 mod written_router;
@@ -27,9 +29,10 @@ use config::protection::{ParsedRule, RouterView};
 use provider_api::MergedProviderConfig;
 use routing::compile::{Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
 use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
-use routing::split_name;
+use routing::{RoutingSnapshot, split_name};
 
 pub(super) use self::rolled_back::NewestRouters;
+pub(crate) use self::takeovers::find_closed_takeovers;
 use self::written_router::WrittenRouter;
 use crate::aggregate::{Claimant, MergedConfig, ObjectId, StaticInputs};
 use crate::broken_text::{Alternative, scan_rule};
@@ -90,8 +93,8 @@ fn build_claims(written: &WrittenRouter<'_>, valid_rules: &ValidRules) -> Vec<Ro
                 let is_tls = is_tls || written.tls_entry_points.contains(entry_point);
                 let is_valid =
                     |it: &Alternative| valid_rules.contains(entry_point, is_tls, *is_tcp, it);
-                // What is left of a rule may be that of the whole site. As with a lost priority, the
-                // claim closes that site only if its text lists a middleware or TLS options.
+                // What is left of a rule may be that of the whole site. The claim closes that site
+                // only if its router may have denied a client.
                 let yields_to_site = |it: &Alternative| {
                     !written.lists_checks
                         && is_valid(&Alternative { omitted: Vec::new(), ..it.clone() })
@@ -238,6 +241,7 @@ pub(crate) struct ClosedRoutes(pub(crate) BTreeMap<Claimant, Option<Arc<str>>>);
 impl ClosedRoutes {
     pub(super) fn new(
         runtime: &RuntimeStatus,
+        snapshot: &RoutingSnapshot,
         merged: &MergedConfig,
         broken: &BTreeSet<ObjectId>,
     ) -> Self {
@@ -246,8 +250,14 @@ impl ClosedRoutes {
             return closed;
         }
         let http = runtime.routers.iter().filter(|(_, it)| it.fails_closed);
+        // The search visits all routers, so it runs only for a router that may count as a guard.
+        let takeovers = LazyCell::new(|| find_closed_takeovers(snapshot));
         let http = http.map(|(name, it)| {
-            (Kind::Router, merged.configured_name(name), it.hidden_router.clone())
+            let may_be_guard = !it.router.middlewares.is_empty()
+                || it.router.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
+            let overtaken = || may_be_guard.then(|| takeovers.get(name.as_str()).cloned())?;
+            let hidden = it.hidden_router.clone().or_else(overtaken);
+            (Kind::Router, merged.configured_name(name), hidden)
         });
         let tcp = runtime.tcp_routers.iter().filter(|(_, it)| it.fails_closed);
         let tcp = tcp.map(|(name, it)| {

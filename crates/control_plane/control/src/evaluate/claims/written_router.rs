@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind as Kind, DecodedConfig, RejectedObject, StrayRule};
 use config::dynamic::{Router, TcpRouter};
-use config::protection::RouterView;
+use config::protection::{ProtectionModel, RouterView};
 use config::{SourceLocation, suggest};
 use provider_api::{MergedProviderConfig, UnloadedFile};
 use routing::compile::ObjectStatus;
@@ -16,6 +16,7 @@ use super::ClaimInput;
 use crate::aggregate::{Claimant, MergedConfig, ObjectId};
 use crate::broken_text::{find_rules, is_tcp_rule, scan_rule, without_comments, words};
 use crate::evaluate::rule_typos::is_typo_of;
+use crate::evaluate::written_objects::WrittenObjects;
 
 /// What the text of an HTTP or TCP router says about its requests.
 pub(super) struct WrittenRouter<'a> {
@@ -32,7 +33,7 @@ pub(super) struct WrittenRouter<'a> {
     pub(super) tls_entry_points: Vec<String>,
     /// Whether its text has priorities, but does not say which is its own.
     pub(super) has_lost_priority: bool,
-    /// Whether its text lists a middleware or TLS options.
+    /// Whether its text lists TLS options, or a middleware that may deny a client.
     pub(super) lists_checks: bool,
     pub(super) source: Option<&'a DecodedConfig>,
     /// The host matchers in its file, if that does not parse.
@@ -100,8 +101,8 @@ impl<'a> WrittenRouter<'a> {
             schemes: vec![needs_tls || router.tls.is_some() && parent_refs.is_empty()],
             tls_entry_points: tls_entry_points(input, is_tcp),
             has_lost_priority: false,
-            lists_checks: lists_checks(&RouterView::from(&router))
-                || input.merged.router(id).is_some_and(|it| lists_checks(&it)),
+            lists_checks: lists_checks(input, id, RouterView::from(&router))
+                || input.merged.router(id).is_some_and(|it| lists_checks(input, id, it)),
             source: update.locations.source_of(id.kind, name),
             file_hosts: Arc::default(),
             router: Router { entry_points, parent_refs, observability: None, ..router },
@@ -234,8 +235,16 @@ pub(super) fn match_of_tcp(router: &TcpRouter) -> Router {
     Router { entry_points, rule, rule_syntax, priority, tls, ..Router::default() }
 }
 
-fn lists_checks(router: &RouterView<'_>) -> bool {
-    !router.middlewares.is_empty() || router.tls_options.is_some_and(|options| !options.is_empty())
+/// A middleware that does not resolve counts, and so does a filter such as a denylist: the site would
+/// admit the clients that it denies.
+fn lists_checks(input: &ClaimInput<'_>, id: &ObjectId, router: RouterView<'_>) -> bool {
+    let may_deny = || {
+        let readable = RouterView { is_unreadable: false, tls_options: None, ..router };
+        let objects = WrittenObjects::new(input.merged, input.inputs);
+        objects.router_protection(&id.name, readable).restricts_access()
+    };
+    router.tls_options.is_some_and(|options| !options.is_empty())
+        || !router.middlewares.is_empty() && may_deny()
 }
 
 /// Such a router works on its other entry points.

@@ -33,6 +33,7 @@ use provider_api::MergedProviderConfig;
 use routing::compile::RuntimeStatus;
 
 pub use self::api_routes::ApiRoute;
+pub(super) use self::routers::all_indexes;
 use super::EvaluatedConfig;
 use super::last_good_status::find_unmatched_last_good;
 use super::source_locations::LocationIndex;

@@ -304,7 +304,7 @@ impl Linter<'_> {
 }
 
 /// Returns the plaintext and TLS router indexes, and those of all child routers.
-pub(super) fn all_indexes(routes: &EntryPointRoutes) -> Vec<&RouterIndex> {
+pub(in crate::evaluate) fn all_indexes(routes: &EntryPointRoutes) -> Vec<&RouterIndex> {
     let mut all = vec![&routes.http, &routes.https];
     let mut next = 0;
     while let Some(index) = all.get(next) {
