@@ -19,8 +19,11 @@ pub(super) struct StaleCopySearch<'r, 'a> {
     resolution: &'r Resolution<'a>,
     consulted: &'r RefCell<HashSet<(Kind, String)>>,
     /// The guarded routers of an earlier file whose names a later file lacks, by kind and files.
-    added_routers: HashMap<(Kind, usize, usize), Vec<(&'a str, Destinations)>>,
+    added_routers: HashMap<(Kind, usize, usize), Vec<NamedDestinations<'a>>>,
 }
+
+/// The name of a router, and where it sends requests.
+type NamedDestinations<'a> = (&'a str, Destinations);
 
 /// A router that must not serve.
 pub(super) struct StaleCopy<'a> {
