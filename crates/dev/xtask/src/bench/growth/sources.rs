@@ -51,12 +51,12 @@ pub(super) const ALL: [Source; 18] = [
     Source { name: "etcd", serves_traefik: false, start: key_values::start_etcd },
     Source { name: "redis", serves_traefik: true, start: key_values::start_redis },
     Source { name: "zooKeeper", serves_traefik: false, start: key_values::start_zookeeper },
-    Source { name: "kubernetesIngress", serves_traefik: true, start: kubernetes::start_ingress },
+    Source { name: "kubernetesIngress", serves_traefik: false, start: kubernetes::start_ingress },
     Source {
         name: "kubernetesIngressNGINX",
-        serves_traefik: true,
+        serves_traefik: false,
         start: kubernetes::start_ingress_nginx,
     },
-    Source { name: "kubernetesCRD", serves_traefik: true, start: kubernetes::start_crd },
+    Source { name: "kubernetesCRD", serves_traefik: false, start: kubernetes::start_crd },
     Source { name: "kubernetesGateway", serves_traefik: false, start: kubernetes::start_gateway },
 ];
