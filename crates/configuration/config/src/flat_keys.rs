@@ -55,6 +55,18 @@ pub(crate) fn get_or_insert<'n, 'k>(
     keys: impl IntoIterator<Item = &'k str>,
     location: &SourceLocation,
 ) -> &'n mut ConfigTreeNode {
+    get_or_insert_by(root, keys, location, |entries, text| {
+        entries.iter().position(|(key, _)| key.text.eq_ignore_ascii_case(text))
+    })
+}
+
+/// Like [`get_or_insert`]. `find` returns the position of each key among the entries of its parent.
+pub(crate) fn get_or_insert_by<'n, 'k>(
+    root: &'n mut ConfigTreeNode,
+    keys: impl IntoIterator<Item = &'k str>,
+    location: &SourceLocation,
+    mut find: impl FnMut(&[(MappingKey, ConfigTreeNode)], &str) -> Option<usize>,
+) -> &'n mut ConfigTreeNode {
     keys.into_iter().fold(root, |node, text| {
         if !matches!(node.value, ConfigTreeValue::Mapping(_)) {
             node.value = ConfigTreeValue::Mapping(Vec::new());
@@ -62,8 +74,7 @@ pub(crate) fn get_or_insert<'n, 'k>(
         let ConfigTreeValue::Mapping(entries) = &mut node.value else {
             unreachable!("the node was just made a mapping")
         };
-        let position = entries.iter().position(|(key, _)| key.text.eq_ignore_ascii_case(text));
-        let position = position.unwrap_or_else(|| {
+        let position = find(entries, text).unwrap_or_else(|| {
             let key = MappingKey { text: text.to_owned(), location: location.clone() };
             entries.push((key, ConfigTreeNode::null(location.clone())));
             entries.len() - 1

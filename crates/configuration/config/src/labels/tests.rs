@@ -34,6 +34,17 @@ fn check_findings(labels: &[&str], findings: &[&str], rejected: &[(ConfigObjectK
 }
 
 #[test]
+fn keys_find_their_object_among_many_in_any_case() {
+    let mut labels =
+        Vec::from_iter((0..50).map(|it| format!("traefik.http.routers.r{it}.rule={it}")));
+    labels.push("traefik.HTTP.Routers.r7.service=seven".to_owned());
+    let labels = Vec::from_iter(labels.iter().map(String::as_str));
+    check(&labels, "/http/routers/r7/rule", json!("7"));
+    check(&labels, "/http/routers/r7/service", json!("seven"));
+    check(&labels, "/http/routers/r49/rule", json!("49"));
+}
+
+#[test]
 fn health_check_steps_and_per_server_overrides_decode_from_labels() {
     let labels = [
         "traefik.tcp.services.s.loadbalancer.healthcheck.steps[0].connect=true",

@@ -1,18 +1,21 @@
 //! Builds the located tree from flat names.
 
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
 use super::Label;
 use crate::decode::scalar::parse_bool;
 use crate::decode::schema::{OptionKind, OptionTree};
 use crate::diagnostic::{Diagnostic, SourceLocation};
 use crate::diagnostic_cause::Cause;
-use crate::flat_keys::get_or_insert;
+use crate::flat_keys::get_or_insert_by;
 use crate::key_indices::{is_index, split_indices};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 
 /// Builds a tree from labels sorted by name.
 pub(super) struct Reader<'a> {
     separator: char,
-    root: ConfigTreeNode,
+    tree: IndexedTree,
     /// Sections that are disabled, regardless of the options set in them.
     disabled_sections: Vec<(Vec<&'a str>, SourceLocation)>,
     pub(super) diagnostics: Vec<Diagnostic>,
@@ -21,7 +24,8 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn new(separator: char, origin: &str) -> Self {
         let root = ConfigTreeNode::null(SourceLocation::without_line(origin));
-        Self { separator, root, disabled_sections: Vec::new(), diagnostics: Vec::new() }
+        let tree = IndexedTree { root, children: HashMap::new() };
+        Self { separator, tree, disabled_sections: Vec::new(), diagnostics: Vec::new() }
     }
 
     /// Adds a label. `tree` is the schema of the target type.
@@ -35,7 +39,7 @@ impl<'a> Reader<'a> {
             self.warn_malformed(label, "has no name between two dots and is ignored");
             return;
         }
-        let node = get_or_insert(&mut self.root, path.keys.iter().copied(), &label.location);
+        let node = self.tree.get_or_insert(&path.keys, &label.location);
         let is_section = matches!(node.value, ConfigTreeValue::Mapping(_));
         let is_true = label.value.is_empty() || label.value.eq_ignore_ascii_case("true");
         match path.kind {
@@ -82,11 +86,40 @@ impl<'a> Reader<'a> {
 
     /// Returns the tree and the collected diagnostics.
     pub(super) fn finish(mut self) -> (ConfigTreeNode, Vec<Diagnostic>) {
+        // The deepest come first, because a disabled section loses its entries.
+        self.disabled_sections.sort_by_key(|(keys, _)| Reverse(keys.len()));
         for (keys, place) in self.disabled_sections {
-            *get_or_insert(&mut self.root, keys, &place) =
+            *self.tree.get_or_insert(&keys, &place) =
                 ConfigTreeNode::from_text("false", place.clone());
         }
-        (self.root, self.diagnostics)
+        (self.tree.root, self.diagnostics)
+    }
+}
+
+/// A tree that finds a key without comparing it with its siblings. A key-value store may have
+/// thousands of routers.
+struct IndexedTree {
+    root: ConfigTreeNode,
+    /// By the ID of the parent, and the lowercase key.
+    children: HashMap<(usize, String), Child>,
+}
+
+struct Child {
+    /// The root has 0.
+    id: usize,
+    /// Among the entries of the parent.
+    position: usize,
+}
+
+impl IndexedTree {
+    fn get_or_insert(&mut self, keys: &[&str], location: &SourceLocation) -> &mut ConfigTreeNode {
+        let (children, mut parent_id) = (&mut self.children, 0);
+        get_or_insert_by(&mut self.root, keys.iter().copied(), location, |entries, key| {
+            let new_child = Child { id: children.len() + 1, position: entries.len() };
+            let child = children.entry((parent_id, key.to_ascii_lowercase())).or_insert(new_child);
+            parent_id = child.id;
+            (child.position < entries.len()).then_some(child.position)
+        })
     }
 }
 
