@@ -13,7 +13,8 @@ pub fn is_alias(one: impl AsRef<[u8]>, other: impl AsRef<[u8]>) -> bool {
         false => b'-',
     };
     let (one, other) = (one.as_ref(), other.as_ref());
-    one.len() == other.len() && one.iter().map(fold).eq(other.iter().map(fold))
+    // Many names begin alike, such as `X-Forwarded-Host` and `-Port`, so this starts at the end.
+    one.len() == other.len() && one.iter().rev().map(fold).eq(other.iter().rev().map(fold))
 }
 
 /// Returns the usual spelling of a header that only Ferrovia and trusted peers may set, if `name` is
