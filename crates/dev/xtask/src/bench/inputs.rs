@@ -66,7 +66,7 @@ fn measure(
     heads: &[Input],
 ) -> Result<()> {
     let cost = |input: &Input| {
-        median_cpu_millis(proxy, |_| {
+        median_cpu_millis(proxy, || {
             let status = send(fixture, case, input)?;
             ensure!(!matches!(status, 404 | 431), "{}, {}: status {status}", case.name, input.name);
             Ok(())
@@ -152,6 +152,8 @@ fn dynamic_config(cases: &[&Case], upstream: SocketAddr) -> Result<String> {
             "    {name}: {{rule: \"{rule}\", service: bench, middlewares: [{chain}]}}"
         )?;
         if !settings.is_empty() {
+            // The upstream also stands in for any server that a middleware asks.
+            let settings = settings.replace("$UPSTREAM", &upstream.to_string());
             writeln!(middlewares, "    {name}: {settings}")?;
         }
     }
@@ -206,6 +208,43 @@ const OTHER_CASES: &[Case] = &[
         "",
         "{rewriteLocation: {rules: [{prefix: /a, replacement: /b}]}}",
     ),
+    async_case("forwardAuth", "", "{forwardAuth: {address: 'http://$UPSTREAM/'}}"),
+    async_case(
+        "oidc",
+        "",
+        "{oidc: {issuer: 'http://$UPSTREAM', clientId: shop, clientSecret: secret, redirectUrl: /callback}}",
+    ),
+    async_case(
+        "oAuthIntrospection",
+        "",
+        "{oAuthIntrospection: {tokenSource: {header: Authorization}, clientConfig: {url: 'http://$UPSTREAM/'}}}",
+    ),
+    async_case("ldap", "", "{ldap: {url: 'ldap://$UPSTREAM', baseDN: dc=test}}"),
+    async_case(
+        "badger",
+        "",
+        "{badger: {apiBaseUrl: 'http://$UPSTREAM/', userSessionCookieName: session}}",
+    ),
+    async_case("modsecurity", "", "{modsecurity: {modSecurityUrl: 'http://$UPSTREAM'}}"),
+    async_case("requestRedirect", "", "{requestRedirect: {hostname: other.test}}"),
+    async_case("respond", "", "{respond: {status: 410}}"),
+    async_case("blockpath", "", "{blockpath: {regex: ['^/admin']}}"),
+    async_case("denyip", "", "{denyip: {ipDenyList: [192.0.2.1]}}"),
+    async_case("fail2ban", "", "{fail2ban: {rules: {maxretry: 3}}}"),
+    async_case("cloudflarewarp", "", "{cloudflarewarp: {}}"),
+    async_case("realIp", "", "{realIp: {}}"),
+    async_case(
+        "htransformation",
+        "",
+        "{htransformation: {rules: [{type: Set, header: X-A, value: b}]}}",
+    ),
+    async_case(
+        "rewriteHeaders",
+        "",
+        "{rewriteHeaders: {rewrites: [{header: Location, regex: a, replacement: b}]}}",
+    ),
+    async_case("rewriteBody", "", "{rewriteBody: {rewrites: [{regex: a, replacement: b}]}}"),
+    async_case("themepark", "", "{themepark: {app: sonarr}}"),
 ];
 
 const LIST_HEADERS: [&str; 9] = [
