@@ -9,26 +9,20 @@ use testkit::wait::wait_for;
 
 use super::results::median;
 
-/// Runs an action three times, with the number of the run from 1, and returns the median in
-/// milliseconds.
+/// Runs an action three times, and returns the median in milliseconds.
 pub(super) fn median_cpu_millis(
     proxy: &ProxyProcess,
-    action: impl FnMut(u64) -> Result<()>,
+    action: impl Fn() -> Result<()>,
 ) -> Result<f64> {
-    Ok(median(time_runs(proxy, action)?).unwrap_or_default())
+    let times = (0..RUNS).map(|_| cpu_millis(proxy, &action));
+    Ok(median(times.collect::<Result<_>>()?).unwrap_or_default())
 }
 
-/// Like [`median_cpu_millis`], but returns the cheapest run. A long action is more likely than a
-/// short one to overlap with periodic work, such as site checks, which would count as its growth.
-pub(super) fn least_cpu_millis(
-    proxy: &ProxyProcess,
-    action: impl FnMut(u64) -> Result<()>,
-) -> Result<f64> {
-    Ok(time_runs(proxy, action)?.into_iter().fold(f64::INFINITY, f64::min))
-}
-
-fn time_runs(proxy: &ProxyProcess, mut action: impl FnMut(u64) -> Result<()>) -> Result<Vec<f64>> {
-    (1..=RUNS).map(|run| cpu_millis(proxy, || action(run))).collect()
+/// Measures three times, with the number of the run from 1, and returns the least. A long action is
+/// more likely than a short one to overlap with periodic work, which would count as its growth.
+pub(super) fn least_of_runs(measure: impl FnMut(u64) -> Result<f64>) -> Result<f64> {
+    let times = (1..=RUNS).map(measure).collect::<Result<Vec<_>>>()?;
+    Ok(times.into_iter().fold(f64::INFINITY, f64::min))
 }
 
 /// Waits until the proxy uses less than a hundredth of a core.
@@ -45,7 +39,7 @@ pub(super) fn wait_until_idle(proxy: &ProxyProcess) -> Result<()> {
 
 /// Adds up the threads, because the total of a process has a resolution of 10 ms. The runtime keeps
 /// an idle thread for ten seconds, so none that has worked is missing.
-fn cpu_millis(proxy: &ProxyProcess, action: impl FnOnce() -> Result<()>) -> Result<f64> {
+pub(super) fn cpu_millis(proxy: &ProxyProcess, action: impl FnOnce() -> Result<()>) -> Result<f64> {
     let before = proxy.cpu_time_by_thread()?;
     action()?;
     let after = proxy.cpu_time_by_thread()?.into_iter();
@@ -54,6 +48,6 @@ fn cpu_millis(proxy: &ProxyProcess, action: impl FnOnce() -> Result<()>) -> Resu
     Ok(spent.sum::<Duration>().as_secs_f64() * 1e3)
 }
 
-pub(super) const RUNS: u64 = 3;
+const RUNS: u64 = 3;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 const IDLE_TIME: Duration = Duration::from_millis(300);

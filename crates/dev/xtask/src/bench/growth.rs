@@ -23,7 +23,7 @@ use testkit::wait::wait_for;
 
 use self::sites::Sites;
 use self::sources::Source;
-use super::action_cost::{RUNS, TIMEOUT, least_cpu_millis, wait_until_idle};
+use super::action_cost::{TIMEOUT, cpu_millis, least_of_runs, wait_until_idle};
 use crate::cli_args::Options;
 use crate::compared_proxies::{InstalledProxy, ProxyKind};
 use crate::proxy_fixture::ProxyFixture;
@@ -102,10 +102,13 @@ fn measure(installed: &InstalledProxy, source: Source, count: u64) -> Result<Vec
     proxy.await_ready(TIMEOUT, || (running.publish)(0).is_ok())?;
     proxy.await_ready(TIMEOUT, || is_active(0))?;
     wait_until_idle(&proxy)?;
-    let change = least_cpu_millis(&proxy, |version| {
-        (running.publish)(version)?;
-        wait_for("the change", TIMEOUT, || Ok(is_active(version).then_some(())))?;
-        wait_until_idle(&proxy)
+    let change = least_of_runs(|version| {
+        (running.wait_for_poll)();
+        cpu_millis(&proxy, || {
+            (running.publish)(version)?;
+            wait_for("the change", TIMEOUT, || Ok(is_active(version).then_some(())))?;
+            wait_until_idle(&proxy)
+        })
     })?;
     let mut timings = vec![(format!("One change: {}", source.name), change)];
     if source.name == "file" {
@@ -136,13 +139,14 @@ fn visit_sites(fixture: &ProxyFixture, proxy: &ProxyProcess, sites: Sites) -> Re
 }
 
 fn measure_list(fixture: &ProxyFixture, proxy: &ProxyProcess, path: &str) -> Result<f64> {
-    least_cpu_millis(proxy, |_| {
+    let fetch = || {
         let mut connection = RawClientConnection::connect(fixture.api_address())?;
         connection.set_io_timeout(TIMEOUT)?;
         let status = connection.get("localhost", path)?.status;
         ensure!(status == 200, "{path}: status {status}");
         Ok(())
-    })
+    };
+    least_of_runs(|_| cpu_millis(proxy, fetch))
 }
 
 fn time_command(program: &Path, fixture: &ProxyFixture, arguments: &[&str]) -> Result<f64> {
@@ -159,8 +163,7 @@ fn time_command(program: &Path, fixture: &ProxyFixture, arguments: &[&str]) -> R
         ensure!(matches!(output.status.code(), Some(0 | 1)), "{arguments:?}: {error}");
         Ok(started_at.elapsed().as_secs_f64() * 1e3)
     };
-    let times = (0..RUNS).map(time).collect::<Result<Vec<_>>>()?;
-    Ok(times.into_iter().fold(f64::INFINITY, f64::min))
+    least_of_runs(time)
 }
 
 const COMMON_LISTS: [&str; 6] = [

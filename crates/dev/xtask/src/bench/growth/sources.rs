@@ -20,13 +20,16 @@ pub(super) struct RunningSource<'a> {
     /// The settings of the provider. They are `null` for files, which every fixture has.
     pub(super) settings: Value,
     pub(super) environment: Vec<(&'static str, String)>,
+    /// Returns once the provider would notice a change at once. Only a mock with polls waits.
+    pub(super) wait_for_poll: Box<dyn Fn()>,
     /// Publishes a version of the sites. The first call is for version 0, once the proxy runs.
     pub(super) publish: Box<dyn Fn(u64) -> Result<()> + 'a>,
 }
 
 impl<'a> RunningSource<'a> {
     pub(super) fn new(settings: Value, publish: impl Fn(u64) -> Result<()> + 'a) -> Self {
-        Self { settings, environment: Vec::new(), publish: Box::new(publish) }
+        let (wait_for_poll, publish) = (Box::new(|| ()), Box::new(publish));
+        Self { settings, environment: Vec::new(), wait_for_poll, publish }
     }
 }
 

@@ -13,6 +13,7 @@ use serde_json::Value;
 use testkit::http1_reader::{Http1BodyFraming, Http1MessageReader, MessageHead};
 
 use super::sources::RunningSource;
+use crate::bench::action_cost::TIMEOUT;
 
 /// The current version, which the threads of a mock share.
 #[derive(Clone, Default)]
@@ -22,6 +23,7 @@ pub(super) struct Versions(Arc<(Mutex<VersionState>, Condvar)>);
 struct VersionState {
     current: u64,
     announced: Option<u64>,
+    is_awaited: bool,
 }
 
 pub(super) struct Request {
@@ -44,19 +46,29 @@ impl Versions {
     /// Waits for a version that no earlier call has returned for.
     pub(super) fn wait_for_next(&self) {
         let (state, changed) = &*self.0;
-        let state = state.lock().expect("no panic");
+        let mut state = state.lock().expect("no panic");
+        state.is_awaited = true;
+        changed.notify_all();
         let state = changed.wait_while(state, |state| state.announced == Some(state.current));
         let mut state = state.expect("no panic");
-        state.announced = Some(state.current);
+        (state.announced, state.is_awaited) = (Some(state.current), false);
+    }
+
+    fn wait_for_poll(&self) {
+        let (state, changed) = &*self.0;
+        let state = state.lock().expect("no panic");
+        drop(changed.wait_timeout_while(state, TIMEOUT, |state| !state.is_awaited));
     }
 
     pub(super) fn into_source(self, settings: Value) -> RunningSource<'static> {
-        RunningSource::new(settings, move |version| {
+        let versions = self.clone();
+        let source = RunningSource::new(settings, move |version| {
             let (state, changed) = &*self.0;
             state.lock().expect("no panic").current = version;
             changed.notify_all();
             Ok(())
-        })
+        });
+        RunningSource { wait_for_poll: Box::new(move || versions.wait_for_poll()), ..source }
     }
 }
 
