@@ -220,11 +220,6 @@ const OTHER_CASES: &[Case] = &[
         "{oAuthIntrospection: {tokenSource: {header: Authorization}, clientConfig: {url: 'http://$UPSTREAM/'}}}",
     ),
     async_case("ldap", "", "{ldap: {url: 'ldap://$UPSTREAM', baseDN: dc=test}}"),
-    async_case(
-        "badger",
-        "",
-        "{badger: {apiBaseUrl: 'http://$UPSTREAM/', userSessionCookieName: session}}",
-    ),
     async_case("modsecurity", "", "{modsecurity: {modSecurityUrl: 'http://$UPSTREAM'}}"),
     async_case("requestRedirect", "", "{requestRedirect: {hostname: other.test}}"),
     async_case("respond", "", "{respond: {status: 410}}"),
