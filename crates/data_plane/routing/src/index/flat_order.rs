@@ -30,9 +30,11 @@ pub struct ClaimingRouter<'a> {
 impl Placement {
     /// Takes a router's claim, or restores it from the fields that a control node has sent.
     pub fn new(router: &Router) -> Self {
-        // An equal value only marks a priority that the operator has not written.
-        let own_priority =
-            Some(router.own_priority).filter(|it| ![0, router.priority].contains(it));
+        // An equal value marks a priority that the operator has not written. On a route of a
+        // namespace without a host rank, it is also the only sign that an API orders the route.
+        let lacks_host_rank = router.host_rank == 0 && !router.host_namespace.is_empty();
+        let is_only_a_mark = router.own_priority == router.priority && !lacks_host_rank;
+        let own_priority = Some(router.own_priority).filter(|it| *it != 0 && !is_only_a_mark);
         let is_flat =
             router.host_rank != 0 || own_priority.is_some() || !router.host_namespace.is_empty();
         if !is_flat {

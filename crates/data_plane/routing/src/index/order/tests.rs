@@ -73,6 +73,12 @@ fn api_order_precedes_priority_only_within_a_provider() {
 }
 
 #[test]
+fn api_order_holds_among_routes_without_a_hostname() {
+    let first = ("first@ingress", route("shop", 100, Some((0, Some(30)))));
+    check(&[first, ("second@ingress", route("shop", 110, Some((0, Some(1)))))], "first@ingress");
+}
+
+#[test]
 fn route_inherits_a_priority_only_from_its_own_namespace_and_hostname() {
     let with = |behind: Router, expected| {
         let exact = ("exact@ingress", route("shop", 30, EXACT));
