@@ -127,7 +127,9 @@ fn losses_from_0_2(routers_by_file: &[&str]) -> Vec<String> {
         let text = format!(
             "http:
   routers: {{{routers}}}
-  services: {{app: {{loadBalancer: {{servers: [{{url: 'http://app{number}'}}]}}}}}}
+  services:
+    app: {{loadBalancer: {{servers: [{{url: 'http://app{number}'}}]}}}}
+    console: {{middlewares: [gone], loadBalancer: {{servers: [{{url: 'http://console'}}]}}}}
   middlewares: {{login: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}"
         );
         ConfigFragment { name: name.as_str().into(), content: Ok(decode_config(&text, &name)) }
@@ -187,4 +189,7 @@ fn broken_router_is_reported_if_it_wins_only_as_the_narrower_guard() {
         assert_eq!(losses("Host(`a`)", &on_path), [""; 0], "{mistake}");
     }
     assert_eq!(losses(long, "rule: Host(`a`), service: gone"), [""; 0]);
+    // The missing middleware is on the service.
+    let found = losses(long, "rule: 'Host(`a`) && PathPrefix(`/x`)', service: console");
+    assert!(matches!(&found[..], [loss] if loss.contains("site@file")), "{found:?}");
 }

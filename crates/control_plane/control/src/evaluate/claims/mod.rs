@@ -250,13 +250,10 @@ impl ClosedRoutes {
             return closed;
         }
         let http = runtime.routers.iter().filter(|(_, it)| it.fails_closed);
-        // The search visits all routers, so it runs only for a router that may count as a guard.
+        // The search visits all routers, so it runs only if a closed one hides none by its rank.
         let takeovers = LazyCell::new(|| find_closed_takeovers(snapshot));
         let http = http.map(|(name, it)| {
-            let may_be_guard = !it.router.middlewares.is_empty()
-                || it.router.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
-            let overtaken = || may_be_guard.then(|| takeovers.get(name.as_str()).cloned())?;
-            let hidden = it.hidden_router.clone().or_else(overtaken);
+            let hidden = it.hidden_router.clone().or_else(|| takeovers.get(name.as_str()).cloned());
             (Kind::Router, merged.configured_name(name), hidden)
         });
         let tcp = runtime.tcp_routers.iter().filter(|(_, it)| it.fails_closed);
