@@ -170,7 +170,11 @@ impl Editor {
         }
         let summary = format!("{} outside of the editor", Vec::from_iter(events).join(" and "));
         let changes = Vec::from_iter(changes.into_iter().map(|(_, change)| change));
-        let entry = self.history.new_entry(summary, &changes, &self.current_state())?;
+        let mut entry = self.history.new_entry(summary, &changes, &self.current_state())?;
+        // Otherwise, one entry would keep more deleted files than `history` allows the snapshots.
+        if changes.len() > usize::try_from(settings.history).unwrap_or(usize::MAX) {
+            entry.drop_diff();
+        }
         self.history.add(&entry, settings.history)
     }
 

@@ -215,9 +215,7 @@ impl EditHistory {
             entry.assign_id(shared.node_name());
         }
         if json!(entry).to_string().len() > ENTRY_BYTES_MAX {
-            // The entry is still listed, but cannot be undone.
-            entry.lines.clear();
-            entry.files.iter_mut().for_each(|it| (it.hunks, it.paths) = Default::default());
+            entry.drop_diff();
         }
         Ok(entry)
     }
@@ -327,6 +325,12 @@ impl HistoryEntry {
     pub(crate) fn assign_id(&mut self, node: &str) {
         self.id = format!("{}-{:016x}", self.number, fastrand::u64(..));
         node.clone_into(&mut self.node);
+    }
+
+    /// Removes the files' texts. The entry is still listed, but cannot be undone.
+    pub(crate) fn drop_diff(&mut self) {
+        self.lines.clear();
+        self.files.iter_mut().for_each(|it| (it.hunks, it.paths) = Default::default());
     }
 
     /// Returns the text by which [`EditHistory::find`] finds exactly this entry.

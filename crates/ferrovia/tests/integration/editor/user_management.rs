@@ -7,7 +7,7 @@ use testkit::wait::eventually;
 
 use super::accounts::{PASSWORD, TOTP_SECRET, add_user, code, manage, start};
 use super::cluster_fixture::{self, nodes};
-use super::{Stage, TOKEN};
+use super::{SHOP, Stage, TOKEN};
 
 fn log_in(stage: &Stage, name: &str, password: &str) -> u16 {
     stage.call("POST login", "Accept: */*", &json!({"name": name, "password": password})).0
@@ -134,4 +134,28 @@ fn files_created_and_deleted_on_disk_are_recorded_and_can_be_restored() {
     let (status, outcome) = stage.call("POST history/4/undo", TOKEN, &json!({}));
     assert_eq!((status, stage.file("blog.yml")), (200, text.to_owned()), "{outcome}");
     assert_eq!(stage.history().len(), 5);
+}
+
+#[test]
+fn deployment_of_more_files_than_the_history_holds_is_listed_without_their_texts() {
+    let api = json!({"token": "s3cret", "editor": {"history": 2}});
+    let stage = Stage::start(api, &[("r.yml", SHOP)]);
+    // A renamed directory brings all its files at once.
+    let deployed = stage.0.dynamic_dir().join("previews");
+    let staged = stage.0.dynamic_dir().with_file_name("previews");
+    fs::create_dir(&staged).expect("a directory");
+    for name in ["a", "b", "c"] {
+        let router = json!({"rule": format!("Host(`{name}.test`)"), "service": "s"});
+        let text = json!({"http": {"routers": {name: router}}}).to_string();
+        fs::write(staged.join(format!("{name}.yml")), text).expect("a file");
+    }
+    for (count, from, to) in [(1, &staged, &deployed), (2, &deployed, &staged)] {
+        fs::rename(from, to).expect("a directory");
+        eventually("the entry", || stage.history().len() == count);
+        let entry = &stage.history()[0];
+        assert_eq!(entry["files"].as_array().map(Vec::len), Some(3), "{entry}");
+        assert_eq!(entry["lines"], "");
+    }
+    let (status, error) = stage.call("POST history/2/undo", TOKEN, &json!({}));
+    assert!(status == 409 && error.to_string().contains("too large to undo"), "{error}");
 }
