@@ -161,6 +161,10 @@ impl Editor {
                 _ => continue,
             };
             tracing::info!(file = name, "file {event} outside of the editor");
+            if event == "created" {
+                // It may be deleted again before the other snapshots are updated.
+                self.history.save_snapshot(name, &sha256_hex(text.as_bytes()), &text)?;
+            }
             let old_content = old.unwrap_or_default().into_bytes();
             changes.push((event, FileReplacement { target, old_content, new_content: text }));
         }
@@ -184,6 +188,10 @@ impl Editor {
         settings: &config::static_config::Editor,
     ) -> Result<(), super::EditorError> {
         let bytes = target.read()?;
+        // The provider's next update lacks this file, which is then recorded as deleted.
+        if !target.path.exists() {
+            return Ok(());
+        }
         let current_hash = sha256_hex(&bytes);
         // An undo would write a recorded text back, so a file that is not UTF-8 has none.
         let new_content = String::from_utf8(bytes).ok();
