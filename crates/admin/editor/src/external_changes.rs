@@ -175,10 +175,7 @@ impl Editor {
         let summary = format!("{} outside of the editor", Vec::from_iter(events).join(" and "));
         let changes = Vec::from_iter(changes.into_iter().map(|(_, change)| change));
         let mut entry = self.history.new_entry(summary, &changes, &self.current_state())?;
-        // Otherwise, one entry would keep more deleted files than `history` allows the snapshots.
-        if changes.len() > usize::try_from(settings.history).unwrap_or(usize::MAX) {
-            entry.drop_diff();
-        }
+        entry.has_whole_files = true;
         self.history.add(&entry, settings.history)
     }
 

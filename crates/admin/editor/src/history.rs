@@ -86,6 +86,9 @@ pub(crate) struct HistoryEntry {
     /// Whether its node has found the file changed by hand. A stored entry may lack the mark.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_external: bool,
+    /// Whether the diff has the texts of files that were created or deleted on disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_whole_files: bool,
     /// If `who` is limited by `hosts`: fingerprints of the services and middlewares that are this
     /// editor's afterwards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -264,12 +267,16 @@ impl EditHistory {
 
     /// Marks a change as confirmed or rolled back.
     pub(crate) fn mark_resolved(&self, entry: &HistoryEntry) -> Result<(), EditorError> {
-        let settled = HistoryEntry { keep_before: None, ..entry.clone() };
+        self.replace(&HistoryEntry { keep_before: None, ..entry.clone() })
+    }
+
+    /// Stores a new version of an existing entry.
+    fn replace(&self, entry: &HistoryEntry) -> Result<(), EditorError> {
         match &self.shared {
             Some(shared) => {
-                self.runtime.block_on(await_writes(vec![shared.put(&entry.key, &settled)]))
+                self.runtime.block_on(await_writes(vec![shared.put(&entry.key, entry)]))
             }
-            None => self.put(&entry_key(entry.number), json!(settled)),
+            None => self.put(&entry_key(entry.number), json!(entry)),
         }
     }
 
@@ -328,7 +335,8 @@ impl HistoryEntry {
     }
 
     /// Removes the files' texts. The entry is still listed, but cannot be undone.
-    pub(crate) fn drop_diff(&mut self) {
+    fn drop_diff(&mut self) {
+        self.has_whole_files = false;
         self.lines.clear();
         self.files.iter_mut().for_each(|it| (it.hunks, it.paths) = Default::default());
     }

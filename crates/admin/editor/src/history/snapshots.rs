@@ -106,11 +106,24 @@ impl EditHistory {
         }
         let now = unix_now();
         deleted.sort_by_key(|(_, snapshot)| Reverse(snapshot.deleted_at.unwrap_or(now)));
+        let mut dropped = BTreeSet::new();
         for (position, (key, snapshot)) in (0..).zip(deleted) {
             if position >= count_max {
                 self.put(&key, json!(FileSnapshot { text: None, deleted_at: None, ..snapshot }))?;
+                dropped.insert(key);
             } else if snapshot.deleted_at.is_none() {
                 self.put(&key, json!(FileSnapshot { deleted_at: Some(now), ..snapshot }))?;
+            }
+        }
+        if dropped.is_empty() { Ok(()) } else { self.drop_texts_from_entries(&dropped) }
+    }
+
+    /// An entry for a deployment may have hundreds of files, and would keep all their texts.
+    fn drop_texts_from_entries(&self, snapshot_keys: &BTreeSet<String>) -> Result<(), EditorError> {
+        for mut entry in self.list()?.into_iter().filter(|it| it.has_whole_files) {
+            if entry.files.iter().any(|it| snapshot_keys.contains(&snapshot_key(&it.file))) {
+                entry.drop_diff();
+                self.replace(&entry)?;
             }
         }
         Ok(())

@@ -137,7 +137,7 @@ fn files_created_and_deleted_on_disk_are_recorded_and_can_be_restored() {
 }
 
 #[test]
-fn deployment_of_more_files_than_the_history_holds_is_listed_without_their_texts() {
+fn history_keeps_no_texts_of_more_deleted_files_than_it_holds_changes() {
     let api = json!({"token": "s3cret", "editor": {"history": 2}});
     let stage = Stage::start(api, &[("r.yml", SHOP)]);
     // A renamed directory brings all its files at once.
@@ -149,13 +149,15 @@ fn deployment_of_more_files_than_the_history_holds_is_listed_without_their_texts
         let text = json!({"http": {"routers": {name: router}}}).to_string();
         fs::write(staged.join(format!("{name}.yml")), text).expect("a file");
     }
-    for (count, from, to) in [(1, &staged, &deployed), (2, &deployed, &staged)] {
-        fs::rename(from, to).expect("a directory");
-        eventually("the entry", || stage.history().len() == count);
-        let entry = &stage.history()[0];
-        assert_eq!(entry["files"].as_array().map(Vec::len), Some(3), "{entry}");
-        assert_eq!(entry["lines"], "");
-    }
+    fs::rename(&staged, &deployed).expect("a directory");
+    eventually("the entry", || stage.history().len() == 1);
+    assert!(stage.history()[0]["lines"].to_string().contains("c.test"));
+    fs::rename(&deployed, &staged).expect("a directory");
+    let has_only_names =
+        |entry: &&Value| entry["lines"] == "" && entry["files"][2]["file"] == "previews/c.yml";
+    eventually("two entries without texts", || {
+        stage.history().iter().filter(has_only_names).count() == 2
+    });
     let (status, error) = stage.call("POST history/2/undo", TOKEN, &json!({}));
     assert!(status == 409 && error.to_string().contains("too large to undo"), "{error}");
 }
