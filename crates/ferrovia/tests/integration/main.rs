@@ -55,6 +55,7 @@ mod grace_timeout;
 mod guarded_paths;
 mod helm_chart;
 mod http3;
+mod idle_tls_connections;
 mod idle_usage;
 mod import;
 mod ingress_guards;

@@ -70,8 +70,9 @@ pub(crate) struct Session {
 enum HeadOutcome {
     Request(Box<RequestHead>),
     Refused(HeadError),
-    /// The client disconnected, a timeout expired, the connection was evicted, or the process is
-    /// draining.
+    /// No request has begun before the idle timeout, or soon after a drain started.
+    Idle,
+    /// The client disconnected, its head was too slow, or the connection was evicted.
     Closed,
 }
 
@@ -259,6 +260,9 @@ impl Session {
                         .await;
                     return self.lingering_close().await;
                 }
+                // Without `close_notify`, a TLS client whose next request is already on its way
+                // sees an error rather than a closed connection, and may not retry.
+                HeadOutcome::Idle => return self.close().await,
                 HeadOutcome::Closed => return,
             };
             requests += 1;
@@ -323,11 +327,7 @@ impl Session {
                         client.timer.set(deadline_after(&self.worker, Some(DRAIN_IDLE_WAIT)));
                     }
                     let is_expired = client.timer.poll_expired(context);
-                    return if is_expired {
-                        Poll::Ready(HeadOutcome::Closed)
-                    } else {
-                        Poll::Pending
-                    };
+                    return if is_expired { Poll::Ready(HeadOutcome::Idle) } else { Poll::Pending };
                 }
                 if has_started {
                     socket.shrink_read_buffer();
@@ -356,7 +356,7 @@ impl Session {
                     return Poll::Pending;
                 }
                 if idle_deadline.is_some_and(|idle| idle <= self.worker.clock.now()) {
-                    return Poll::Ready(HeadOutcome::Closed);
+                    return Poll::Ready(HeadOutcome::Idle);
                 }
                 socket.release_buffers();
                 client.timer.extend(idle_deadline);
