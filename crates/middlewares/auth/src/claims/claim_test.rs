@@ -68,10 +68,10 @@ impl ClaimTest {
         }
     }
 
-    /// Returns `true` if the test may be true: the value appears anywhere in the claim, or the
-    /// claim was omitted.
+    /// Returns `true` if the test may be true: it certainly is, the value appears anywhere in the
+    /// claim, or the claim was omitted.
     pub(super) fn may_match(&self, claims: &Claims) -> bool {
-        if claims.omitted_claim(&self.path).is_some() {
+        if self.matches(claims) || claims.omitted_claim(&self.path).is_some() {
             return true;
         }
         let mut found = Vec::new();

@@ -347,6 +347,11 @@ fn contains_matches_the_items_of_an_array_that_is_sent_as_a_string() {
 }
 
 #[test]
+fn negated_contains_denies_an_escaped_item_of_an_array_in_a_string() {
+    check_claims("!Contains(`groups`, `Gäste`)", json!({"groups": r#"["G\u00e4ste"]"#}), false);
+}
+
+#[test]
 fn negated_contains_still_denies_a_substring() {
     check_claims("!Contains(`groups`, `banned`)", json!({"groups": "staff banned"}), false);
 }
