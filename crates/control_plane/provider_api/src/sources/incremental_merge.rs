@@ -16,6 +16,8 @@ pub(super) struct MergeResult {
     /// Names defined by several sources, those that the resolution of their conflicts has looked
     /// up, and names of rejected objects.
     pub(super) shared_names: HashSet<(ConfigObjectKind, String)>,
+    /// Whether even a source without such names can change the resolution.
+    pub(super) depends_on_all_sources: bool,
 }
 
 impl MergeResult {
@@ -64,8 +66,10 @@ impl MergeResult {
                 return None;
             }
             if !Arc::ptr_eq(before, now) && before != now {
-                let can_be_patched =
-                    states.hidden_objects.is_empty() && is_patchable(before) && is_patchable(now);
+                let can_be_patched = !self.depends_on_all_sources
+                    && states.hidden_objects.is_empty()
+                    && is_patchable(before)
+                    && is_patchable(now);
                 if !can_be_patched || !self.claim_unique_names(before, now, &mut new_names) {
                     return None;
                 }

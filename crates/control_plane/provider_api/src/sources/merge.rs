@@ -43,7 +43,8 @@ pub(super) fn merge(
         }
     }
     let mut merged = merge_resolved(&sources, duplicate_policy);
-    merged.shared_names.extend(consulted_names);
+    merged.depends_on_all_sources = consulted_names.is_none();
+    merged.shared_names.extend(consulted_names.into_iter().flatten());
     merged
 }
 
@@ -75,7 +76,11 @@ pub(super) fn merge_resolved(
     // They count as deleted, unless they have moved to another source.
     vanished.retain(|guard| !merging.is_name_taken(guard.kind, &guard.name));
     merging.update.rejected_objects.extend(vanished);
-    MergeResult { update: merging.update, shared_names: merging.shared_names }
+    MergeResult {
+        update: merging.update,
+        shared_names: merging.shared_names,
+        depends_on_all_sources: false,
+    }
 }
 
 struct SourceMerger<'a> {

@@ -21,11 +21,12 @@ use super::source_scope::{ExternalObjects, SourceScope};
 use super::stale_copies::{StaleCopy, StaleCopySearch};
 use crate::sources::SourceState;
 
-/// Returns the sources to merge, and all names whose definitions the result depends on.
+/// Returns the sources to merge, and all names whose definitions the result depends on. Those are
+/// `None` if it depends on all files.
 pub(in crate::sources) fn resolve_files<'a>(
     provider: &'a str,
     states: &'a [SourceState],
-) -> (Vec<ResolvedSource<'a>>, HashSet<(Kind, String)>) {
+) -> (Vec<ResolvedSource<'a>>, Option<HashSet<(Kind, String)>>) {
     let definitions = Definitions::new(provider, states.iter().collect(), ExternalObjects::UNKNOWN);
     let names = definitions.shared_names();
     let consulted = names.iter().map(|shared| (shared.kind, shared.name.to_owned())).collect();
@@ -54,8 +55,13 @@ pub(in crate::sources) fn resolve_files<'a>(
             break;
         }
     }
-    resolver.close_stale_copies(&routers);
-    (resolver.resolution.into_sources(), resolver.consulted.into_inner())
+    // This needs all other names to be resolved.
+    let mut search = StaleCopySearch::new(&resolver.resolution, &resolver.consulted);
+    let copies = routers.iter().map(|&(protocol, it)| (it, search.find(protocol, it))).collect();
+    let depends_on_all_files = search.has_read_all_routers();
+    resolver.close_stale_copies(copies);
+    let consulted = (!depends_on_all_files).then(|| resolver.consulted.into_inner());
+    (resolver.resolution.into_sources(), consulted)
 }
 
 struct FileResolver<'a> {
@@ -103,11 +109,9 @@ impl<'a> FileResolver<'a> {
         }
     }
 
-    /// Closes the renamed routers that would bypass a guard. All other names must be resolved.
-    fn close_stale_copies(&mut self, routers: &[(Protocol, &SharedName<'a>)]) {
-        let mut search = StaleCopySearch::new(&self.resolution, &self.consulted);
-        let copies = routers.iter().map(|&(protocol, it)| (it, search.find(protocol, it)));
-        for (shared, copies) in Vec::from_iter(copies) {
+    /// Closes the renamed routers that would bypass a guard.
+    fn close_stale_copies(&mut self, copies: Vec<(&SharedName<'a>, Vec<StaleCopy<'a>>)>) {
+        for (shared, copies) in copies {
             for StaleCopy { source, bypassed: (original, router) } in copies {
                 let file = content(self.resolution.definitions.states[original]).file();
                 let outcome = format!(

@@ -10,6 +10,7 @@ use config::decode_dynamic::ConfigObjectKind as Kind;
 use config::protection::{Protection, RouterView};
 
 use super::definitions::SharedName;
+use super::hostnames::NamedHostnames;
 use super::protocol::Protocol;
 use super::references::local_name;
 use super::resolution::Resolution;
@@ -18,12 +19,23 @@ use super::resolved_files::{Destination, Destinations, ResolvedFile};
 pub(super) struct StaleCopySearch<'r, 'a> {
     resolution: &'r Resolution<'a>,
     consulted: &'r RefCell<HashSet<(Kind, String)>>,
-    /// The guarded routers of an earlier file whose names a later file lacks, by kind and files.
-    added_routers: HashMap<(Kind, usize, usize), Vec<NamedDestinations<'a>>>,
+    /// The guarded routers of all files by kind, once they were needed.
+    guarded_routers: HashMap<Kind, Vec<GuardedRouter<'a>>>,
+    /// The positions of those that belong to the site of a router, by its kind, file and name.
+    site_guards: HashMap<(Kind, usize, &'a str), Vec<usize>>,
 }
 
-/// The name of a router, and where it sends requests.
-type NamedDestinations<'a> = (&'a str, Destinations);
+struct GuardedRouter<'a> {
+    source: usize,
+    name: &'a str,
+    destinations: Destinations,
+}
+
+impl GuardedRouter<'_> {
+    fn may_reach(&self, others: &Destinations) -> bool {
+        self.destinations.is_incomplete || !self.destinations.known.is_disjoint(&others.known)
+    }
+}
 
 /// A router that must not serve.
 pub(super) struct StaleCopy<'a> {
@@ -37,7 +49,12 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         resolution: &'r Resolution<'a>,
         consulted: &'r RefCell<HashSet<(Kind, String)>>,
     ) -> Self {
-        Self { resolution, consulted, added_routers: HashMap::new() }
+        Self { resolution, consulted, guarded_routers: HashMap::new(), site_guards: HashMap::new() }
+    }
+
+    /// Returns `true` if a new router in any file could change the results so far.
+    pub(super) fn has_read_all_routers(&self) -> bool {
+        !self.guarded_routers.is_empty()
     }
 
     /// Compares each renamed router with the first one of its name that has the same server.
@@ -60,8 +77,7 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
             let own = file.destinations(protocol, router.service);
             let originals = own.known.iter().filter_map(|it| first_users.get(it).copied());
             let bypassed = BTreeSet::from_iter(originals).into_iter().find_map(|original| {
-                let name = self.find_bypassed(protocol, shared.name, (original, source), &own)?;
-                Some((original, name))
+                self.find_bypassed(protocol, shared.name, (original, source), &own)
             });
             copies.extend(bypassed.map(|bypassed| StaleCopy { source, bypassed }));
             let presumed = own.is_incomplete.then(|| self.presume_destinations(protocol, source));
@@ -72,15 +88,15 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         copies
     }
 
-    /// Returns a router of the file `original` whose access control the router `name` of `copy`
-    /// lacks: its namesake, or one that was added since, such as a login for a path.
+    /// Returns a router whose access control the router `name` of `copy` lacks: its namesake in
+    /// `original`, or another of that site, such as a login for a path.
     fn find_bypassed(
         &mut self,
         protocol: Protocol,
         name: &'a str,
         (original, copy): (usize, usize),
         destinations: &Destinations,
-    ) -> Option<&'a str> {
+    ) -> Option<(usize, &'a str)> {
         let (original, copy) = (self.file(original), self.file(copy));
         let own = lineage(copy, protocol, name);
         let has_guards = |other: &Ancestor<'_>| {
@@ -93,24 +109,29 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
             is_always_passed(&own, |it| it.router.keeps_client_limits_of(&other.router))
         };
         if !lineage(original, protocol, name).iter().all(|it| has_guards(it) && has_limits(it)) {
-            return Some(name);
+            return Some((original.source, name));
         }
-        let definitions = &self.resolution.definitions;
-        let key = (protocol.router, original.source, copy.source);
-        let added = self.added_routers.entry(key).or_insert_with(|| {
-            let mut names = definitions.names(original.source, protocol.router);
-            names.retain(|name| {
-                !definitions.defines(copy.source, protocol.router, name)
-                    && original.guards(protocol, name).has_guard()
-            });
-            let service = |name| original.router(protocol, name).service;
-            names.into_iter().map(|it| (it, original.destinations(protocol, service(it)))).collect()
-        });
-        let is_bypassed = |(name, others): &&(&'a str, Destinations)| {
-            (others.is_incomplete || !others.known.is_disjoint(&destinations.known))
-                && !lineage(original, protocol, name).iter().all(has_guards)
+        let guarded = self
+            .guarded_routers
+            .entry(protocol.router)
+            .or_insert_with(|| find_guarded_routers(original, protocol));
+        let site_guards = self
+            .site_guards
+            .entry((protocol.router, original.source, name))
+            .or_insert_with(|| select_site_guards(guarded, original, protocol, name));
+        // One that is ignored, or has no guard, leaves its path to the copy.
+        let has_own_version = |name| {
+            copy.owner(protocol.router, name) == Some(copy.source)
+                && copy.guards(protocol, name).has_guard()
         };
-        added.iter().find(is_bypassed).map(|(name, _)| *name)
+        let is_bypassed = |other: &&GuardedRouter<'a>| {
+            let file = ResolvedFile { source: other.source, ..original };
+            other.may_reach(destinations)
+                && !has_own_version(other.name)
+                && !lineage(file, protocol, other.name).iter().all(has_guards)
+        };
+        let bypassed = site_guards.iter().map(|&position| &guarded[position]).find(is_bypassed)?;
+        Some((bypassed.source, bypassed.name))
     }
 
     /// Returns what a router may have reached before a mistake hid it, so that no typo opens a copy.
@@ -138,6 +159,51 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
     fn file(&self, source: usize) -> ResolvedFile<'r, 'a> {
         ResolvedFile { resolution: self.resolution, consulted: self.consulted, source }
     }
+}
+
+/// Searches all files of the resolution that `any_file` belongs to.
+fn find_guarded_routers<'a>(
+    any_file: ResolvedFile<'_, 'a>,
+    protocol: Protocol,
+) -> Vec<GuardedRouter<'a>> {
+    let definitions = &any_file.resolution.definitions;
+    let mut found = Vec::new();
+    for source in 0..definitions.states.len() {
+        let file = ResolvedFile { source, ..any_file };
+        for name in definitions.names(source, protocol.router) {
+            if file.guards(protocol, name).has_guard() {
+                let destinations = file.destinations(protocol, file.router(protocol, name).service);
+                found.push(GuardedRouter { source, name, destinations });
+            }
+        }
+    }
+    found
+}
+
+/// Returns the positions of the guarded routers that are in a router's file, or that may share a
+/// server and a hostname with it.
+fn select_site_guards<'a>(
+    guarded: &[GuardedRouter<'a>],
+    file: ResolvedFile<'_, 'a>,
+    protocol: Protocol,
+    name: &'a str,
+) -> Vec<usize> {
+    let destinations = file.destinations(protocol, file.router(protocol, name).service);
+    let mut hostnames = NamedHostnames::default();
+    for root in lineage(file, protocol, name).iter().filter(|it| it.parents.is_empty()) {
+        hostnames.add(root.router.rule);
+    }
+    let shares_hostname = |other: &GuardedRouter<'a>| {
+        let ancestors =
+            lineage(ResolvedFile { source: other.source, ..file }, protocol, other.name);
+        let mut rules =
+            ancestors.iter().filter(|it| it.parents.is_empty()).map(|it| it.router.rule);
+        rules.any(|rule| hostnames.remove_from(rule).as_deref() != Some(rule))
+    };
+    let is_of_site = |other: &GuardedRouter<'a>| {
+        other.source == file.source || other.may_reach(&destinations) && shares_hostname(other)
+    };
+    (0..guarded.len()).filter(|&position| is_of_site(&guarded[position])).collect()
 }
 
 /// A router that a request may pass.

@@ -25,8 +25,7 @@ fn copy_without_the_access_control_of_the_same_servers_is_closed() {
         GUARDED,
         "web: {rule: 'Host(`new`) && ClientIP(`10.0.0.0/8`)', service: app}",
         "web: {rule: Host(`new`), entryPoints: [office], service: app}",
-        "web: {rule: Host(`new`), service: app}, \
-         admin: {rule: 'Host(`new`) && Path(`/admin`)', middlewares: [office], service: app}",
+        &format!("web: {{rule: Host(`new`), service: app}}, {ADMIN}"),
     ] {
         let first = file(routers, "http://app");
         check(&first, &file(PUBLIC, "http://app"), "closed");
@@ -53,6 +52,40 @@ fn copy_that_bypasses_nothing_serves() {
     // The first file's guard overrides the stale one.
     let stale = file(&guarded, "http://app").replace("10.0.0.0/8", "0.0.0.0/1");
     check(&file(GUARDED, "http://app"), &stale, "web~b");
+}
+
+#[test]
+fn copy_needs_a_guarded_router_of_its_own_that_serves() {
+    let first = file(&format!("{}, {ADMIN}", PUBLIC.replace("old", "new")), "http://app");
+    let own_admin = ADMIN.replace("new", "old");
+    for (admin, expected) in [
+        (own_admin.clone(), "web~b"),
+        (own_admin.replace("[office]", "[]"), "closed"),
+        // The first file's router overrides this one.
+        (ADMIN.to_owned(), "closed"),
+    ] {
+        check(&first, &file(&format!("{PUBLIC}, {admin}"), "http://app"), expected);
+    }
+}
+
+#[test]
+fn guard_that_a_third_file_adds_to_the_site_closes_the_copy() {
+    let first = file(&PUBLIC.replace("old", "new"), "http://app");
+    let copy = file(PUBLIC, "http://app");
+    let third =
+        |router: &str, url| file(router, url).replace("office", "vpn").replace("app:", "own:");
+    let admin = ADMIN.replace("service: app", "service: own");
+    for (router, url, expected) in [
+        (admin.clone(), "http://app", "closed"),
+        (admin.clone(), "http://other", "web~b"),
+        (admin.replace("new", "unrelated"), "http://app", "web~b"),
+    ] {
+        let mut cluster = Cluster::default();
+        for (text, expected) in [("{}".to_owned(), "web~b"), (third(&router, url), expected)] {
+            cluster.write_files(&[("a.yml", &first), ("b.yml", &copy), ("c.yml", &text)]);
+            cluster.check("http://old/", expected);
+        }
+    }
 }
 
 #[test]
@@ -108,3 +141,5 @@ fn neither_a_new_guard_nor_a_later_mistake_leaves_the_copy_open() {
 
 const GUARDED: &str = "web: {rule: Host(`new`), middlewares: [office], service: app}";
 const PUBLIC: &str = "web: {rule: Host(`old`), service: app}";
+const ADMIN: &str =
+    "admin: {rule: 'Host(`new`) && Path(`/admin`)', middlewares: [office], service: app}";
