@@ -145,7 +145,10 @@ fn failed_retry_of_stale_connection_returns_502() {
     fresh.request();
     drop(fresh);
     assert_eq!(client.answer().status, 502);
-    assert!(!server.received_again());
+    // A probe follows the dropped request. It sends nothing, and waits for the server to close.
+    let mut probe = server.accept();
+    assert_eq!(probe.end(), End::Closed);
+    assert!(!server.was_connected_again());
 }
 
 #[test]
@@ -164,7 +167,7 @@ fn non_replayable_request_is_not_retried() {
         drop(peer);
         let answer = client.answer();
         assert_eq!((answer.status, answer.text()), (502, "Bad Gateway"), "to {request}");
-        assert!(!server.received_again(), "{request} was sent again");
+        assert!(!server.was_connected_again(), "{request} was sent again");
     }
 }
 
@@ -176,7 +179,7 @@ fn request_is_not_retried_after_partial_response() {
     peer.send("HTTP/1.1 200 OK\r\nContent-");
     drop(peer);
     assert_eq!(client.answer().status, 500);
-    assert!(!server.received_again());
+    assert!(!server.was_connected_again());
 }
 
 #[test]
@@ -188,7 +191,7 @@ fn failure_on_fresh_connection_is_not_retried() {
     peer.request();
     drop(peer);
     assert_eq!(client.answer().status, 502);
-    assert!(!server.received_again());
+    assert!(!server.was_connected_again());
 }
 
 /// Has so many requests under way at once, and answers them. Gives the clients, and the connections of the server.

@@ -14,7 +14,7 @@ fn zero_max_concurrent_streams_returns_502() {
     let mut frames = Frames::accept(&server, &[(MAX_CONCURRENT_STREAMS, 0)]);
     assert_eq!(client.answer().status, 502);
     assert!(frames.try_next(&[HEADERS]).is_none(), "the connection is not kept");
-    assert!(!server.received_again());
+    assert!(!server.was_connected_again());
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn check_broken(request: &str, breaks: impl FnOnce(&mut Frames, u32), expected: 
     breaks(&mut frames, stream);
     drop(frames);
     assert_eq!(client.try_answer().map(|answer| answer.status), expected);
-    assert!(!server.received_again(), "the server may have processed it");
+    assert!(!server.was_connected_again(), "the server may have processed it");
 }
 
 #[test]
@@ -214,5 +214,5 @@ fn requests_waiting_on_a_failed_dial_all_get_502() {
     for client in &mut others {
         assert_eq!(client.answer().status, 502);
     }
-    assert!(!server.received_again());
+    assert!(!server.was_connected_again());
 }

@@ -40,15 +40,6 @@ impl Server {
     pub(crate) fn was_connected_again(&self) -> bool {
         self.accepted.try_recv().is_ok()
     }
-
-    /// Tells whether such a connection sends anything. After a dropped request, the proxy probes the
-    /// server with connections that send nothing.
-    pub(crate) fn received_again(&self) -> bool {
-        self.accepted.try_iter().any(|stream| {
-            stream.set_read_timeout(Some(LIMIT)).expect("a timeout");
-            stream.peek(&mut [0]).is_ok_and(|count| count > 0)
-        })
-    }
 }
 
 impl Answering {
