@@ -27,6 +27,7 @@ pub struct ProxyBuilder {
     directory: Option<TempDir>,
     files: Vec<(String, String)>,
     has_data_dir: bool,
+    web_port: Option<ReservedPort>,
 }
 
 impl ProxyBuilder {
@@ -41,6 +42,7 @@ impl ProxyBuilder {
             directory: None,
             files: Vec::new(),
             has_data_dir: false,
+            web_port: None,
         }
     }
 
@@ -58,6 +60,11 @@ impl ProxyBuilder {
     /// Merges options into the entry point `web`.
     pub fn web(self, options: Value) -> Self {
         self.entry_point("web", options)
+    }
+
+    /// Uses this port for the entry point `web`, so that a peer can know it before the start.
+    pub fn web_port(self, port: ReservedPort) -> Self {
+        Self { web_port: Some(port), ..self }
     }
 
     /// Merges options into the section `api`.
@@ -159,7 +166,8 @@ impl ProxyBuilder {
     #[track_caller]
     fn spawn_with_defaults(mut self) -> RunningProxy {
         let directory = self.directory.take().unwrap_or_else(|| TempDir::new("test"));
-        let [web, api] = [(); 2].map(|()| ReservedPort::reserve().expect("a free port"));
+        let reserve_port = || ReservedPort::reserve().expect("a free port");
+        let (web, api) = (self.web_port.take().unwrap_or_else(reserve_port), reserve_port());
         let dynamic = directory.join("dynamic");
         fs::create_dir_all(&dynamic).expect("failed to create the provider's directory");
         for (name, content) in self.files.drain(..) {

@@ -13,10 +13,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use testkit::ports::ReservedPort;
+use testkit::proxy_builder::ProxyBuilder;
 use testkit::running_proxy::{RunningProxy, get};
 use testkit::wait::eventually;
 
-use crate::binary::{ferrovia, start_proxy};
+use crate::binary::ferrovia;
 use crate::openid::browser::{Browser, field};
 
 /// A running provider.
@@ -26,10 +27,14 @@ struct Provider {
 }
 
 impl Provider {
-    /// `None`: it is not installed, which is said.
-    fn start(callback: &str) -> Option<Self> {
-        let port = ReservedPort::reserve().expect("a free port");
-        Self::start_at(port, callback)
+    /// Returns a provider, and the proxy whose callback it accepts, or `None` if it is not installed.
+    ///
+    /// The provider comes first. Otherwise the proxy's discovery would fail, and the first request
+    /// of a test could share that result.
+    fn start() -> Option<(Self, ProxyBuilder)> {
+        let [port, web] = [(); 2].map(|()| ReservedPort::reserve().expect("a free port"));
+        let provider = Self::start_at(port, &format!("http://{}/callback", web.address()))?;
+        Some((provider, ferrovia().web_port(web)))
     }
 
     fn start_at(port: ReservedPort, callback: &str) -> Option<Self> {
@@ -106,8 +111,9 @@ fn serve(mut stream: TcpStream) -> std::io::Result<()> {
 }
 
 /// A site whose pages need a login, as `options` say it.
-fn site(issuer: &str, server: SocketAddr, options: &str) -> RunningProxy {
-    start_proxy(&format!(
+fn site(proxy: ProxyBuilder, issuer: &str, options: &str) -> RunningProxy {
+    let server = server();
+    let routes = format!(
         "http:\n  routers:\n    r: {{rule: \"PathPrefix(`/`)\", service: s, middlewares: [login]}}\n  \
          services:\n    s: {{loadBalancer: {{servers: [{{url: \"http://{server}\"}}]}}}}\n  \
          middlewares:\n    login:\n      oidc:\n        issuer: {issuer}\n        \
@@ -115,15 +121,14 @@ fn site(issuer: &str, server: SocketAddr, options: &str) -> RunningProxy {
          logoutUrl: /logout\n        scopes: [openid, profile, email]\n        \
          forwardHeaders: {{X-User: email, X-Groups: groups}}\n        \
          session: {{secret: a secret of the session}}\n{options}"
-    ))
+    );
+    proxy.routes(&routes).start()
 }
 
-/// Starts a provider for a site that does not know its own port yet: the callback goes by the port alone.
+/// Starts a provider, and a site that uses it.
 fn both(options: &str) -> Option<(Provider, RunningProxy)> {
-    let port = ReservedPort::reserve().expect("a free port");
-    let issuer = format!("http://127.0.0.1:{}", port.number());
-    let site = site(&issuer, server(), options);
-    let provider = Provider::start_at(port, &format!("http://{}/callback", site.web()))?;
+    let (provider, proxy) = Provider::start()?;
+    let site = site(proxy, &provider.issuer(), options);
     Some((provider, site))
 }
 
@@ -155,15 +160,15 @@ fn login_returns_to_the_original_url_and_sets_user_headers() {
 
 #[test]
 fn session_is_shared_by_middlewares_with_different_scopes() {
-    let port = ReservedPort::reserve().expect("a free port");
+    let Some((provider, proxy)) = Provider::start() else { return };
     let login = |scopes: &str| {
         format!(
-            "{{issuer: \"http://127.0.0.1:{}\", clientId: shop, clientSecret: a secret of the client, \
+            "{{issuer: \"{}\", clientId: shop, clientSecret: a secret of the client, \
              redirectUrl: /callback, session: {{secret: a secret of the session}}, scopes: [{scopes}]",
-            port.number()
+            provider.issuer()
         )
     };
-    let site = start_proxy(&format!(
+    let routes = format!(
         "http:\n  routers:\n    r: {{rule: \"PathPrefix(`/`)\", service: s, middlewares: [all]}}\n    \
          admins: {{rule: \"PathPrefix(`/admins`)\", service: s, middlewares: [admins]}}\n  \
          services:\n    s: {{loadBalancer: {{servers: [{{url: \"http://{}\"}}]}}}}\n  \
@@ -172,9 +177,8 @@ fn session_is_shared_by_middlewares_with_different_scopes() {
         server(),
         login("openid"),
         login("openid, profile"),
-    ));
-    let callback = format!("http://{}/callback", site.web());
-    let Some(_provider) = Provider::start_at(port, &callback) else { return };
+    );
+    let site = proxy.routes(&routes).start();
     let url = format!("http://{}/", site.web());
     let (mut ann, mut bob) = (Browser::default(), Browser::default());
     assert_eq!((ann.open(&url, "ann").status, bob.open(&url, "bob").status), (200, 200));
@@ -310,10 +314,10 @@ fn provider_outage_after_discovery_is_reported() {
 
 #[test]
 fn login_recovers_when_the_provider_starts_late() {
-    let Some(provider) = Provider::start("http://127.0.0.1:1/callback") else { return };
+    let Some((provider, proxy)) = Provider::start() else { return };
     let issuer = provider.issuer();
     let port = provider.end();
-    let site = site(&issuer, server(), SHOP);
+    let site = site(proxy, &issuer, SHOP);
     let url = format!("http://{}/", site.web());
     let answer = Browser::default().get(&url);
     assert_eq!((answer.status, field(&answer, "Retry-After")), (503, Some("5")), "{answer:?}");
@@ -324,8 +328,8 @@ fn login_recovers_when_the_provider_starts_late() {
 
 #[test]
 fn enterprise_login_and_introspection_use_the_provider_of_their_source() {
-    let port = ReservedPort::reserve().expect("a free port");
-    let issuer = format!("http://127.0.0.1:{}", port.number());
+    let Some((provider, proxy)) = Provider::start() else { return };
+    let issuer = provider.issuer();
     let secret = "a secret of the client";
     let sources = json!({
         "login": {"oidc": {"issuer": issuer, "clientID": "shop", "clientSecret": secret}},
@@ -353,9 +357,8 @@ fn enterprise_login_and_introspection_use_the_provider_of_their_source() {
         },
     }});
     let settings = json!({"authSources": sources});
-    let site = ferrovia().settings(settings).routes(&format!("{routes:#}")).start();
+    let site = proxy.settings(settings).routes(&format!("{routes:#}")).start();
     let url = format!("http://{}/", site.web());
-    let Some(_provider) = Provider::start_at(port, &format!("{url}callback")) else { return };
     assert_eq!(Browser::default().open(&url, "bob").status, 403, "{}", site.log());
     let page = Browser::default().open(&url, "ann").body;
     let mut headers = page.lines().filter_map(|line| line.split_once(": "));

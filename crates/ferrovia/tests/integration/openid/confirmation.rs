@@ -3,13 +3,11 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use testkit::ports::ReservedPort;
 use testkit::running_proxy::RunningProxy;
 use testkit::wait::eventually_within;
 
 use super::browser::{Browser, field};
 use super::{Provider, server};
-use crate::binary::start_proxy;
 
 const EXPIRY: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -90,13 +88,13 @@ struct Site {
 
 impl Site {
     fn log_in() -> Option<Self> {
-        let port = ReservedPort::reserve().expect("a free port");
+        let (provider, proxy) = Provider::start()?;
         let servers = json!([{"url": format!("http://{}", server())}]);
         let routes = json!({"http": {
             "routers": {"r": {"rule": "PathPrefix(`/`)", "service": "s", "middlewares": ["login"]}},
             "services": {"s": {"loadBalancer": {"servers": servers}}},
             "middlewares": {"login": {"oidc": {
-                "issuer": format!("http://127.0.0.1:{}", port.number()),
+                "issuer": provider.issuer(),
                 "clientId": "plain",
                 "clientSecret": "a secret of the client",
                 "redirectUrl": "/callback",
@@ -105,9 +103,8 @@ impl Site {
                 "session": {"secret": "a secret of the session", "expiry": EXPIRY.as_secs()},
             }}},
         }});
-        let proxy = start_proxy(&format!("{routes:#}"));
+        let proxy = proxy.routes(&format!("{routes:#}")).start();
         let url = format!("http://{}/", proxy.web());
-        let provider = Provider::start_at(port, &format!("{url}callback"))?;
         let (mut browser, started_at) = (Browser::default(), Instant::now());
         assert_eq!(browser.open(&url, "ann").status, 200);
         Some(Self { provider, _proxy: proxy, url, browser, started_at })
