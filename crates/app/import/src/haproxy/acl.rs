@@ -218,7 +218,6 @@ impl<'a> AclContext<'a> {
         let mut sample = SampleExpression::parse(&resolved);
         let mut test = AclComparison::new(rest, self.files);
         let map = MapLookup::parse(&resolved).filter(|_| !self.is_response_rule);
-        test.ignores_case |= sample.ignores_case() && map.is_none();
         if let Some((name, method)) = sample.name.rsplit_once('_')
             && MATCH_METHODS.contains(&method)
             && BASE_SAMPLES.contains(&name)
@@ -228,6 +227,9 @@ impl<'a> AclContext<'a> {
                 test.method = method.to_owned();
             }
             sample.name = name.to_owned();
+        }
+        if let Some(case) = sample.letter_case().filter(|_| map.is_none()) {
+            test.apply_case_conversion(case);
         }
         let is_of_request = || {
             let others = ["base", "query", "http_", "req", "capture", "unique"];

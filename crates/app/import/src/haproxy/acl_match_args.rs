@@ -21,6 +21,32 @@ pub(super) struct AclComparison {
     pub(super) is_fully_parsed: bool,
 }
 
+/// The result of the converter `lower` or `upper`. Both change only ASCII letters.
+#[derive(Clone, Copy)]
+pub(super) enum LetterCase {
+    Lower,
+    Upper,
+}
+
+impl LetterCase {
+    fn excludes(self, letter: char) -> bool {
+        match self {
+            Self::Lower => letter.is_ascii_uppercase(),
+            Self::Upper => letter.is_ascii_lowercase(),
+        }
+    }
+
+    /// Returns `true` if a regex matches the converted text as it would match the original with `-i`.
+    fn fits_regex(self, pattern: &str) -> bool {
+        // These cover both cases alike.
+        let caseless = [r"\\", "a-zA-Z", "A-Za-z", "a-fA-F", "A-Fa-f", "[:alpha:]", "[:alnum:]"];
+        let escapes = "AbBdDsSwWz".chars().map(|letter| format!(r"\{letter}"));
+        let parts = caseless.into_iter().map(str::to_owned).chain(escapes);
+        let rest = parts.fold(pattern.to_owned(), |rest, part| rest.replace(&part, ""));
+        pattern.starts_with("(?i)") || !rest.contains(|letter| self.excludes(letter))
+    }
+}
+
 impl AclComparison {
     pub(super) fn new(words: &[&str], files: &RefCell<SourceFiles>) -> Self {
         let mut test = Self {
@@ -71,6 +97,21 @@ impl AclComparison {
         }
         test.is_fully_parsed &= !test.values.iter().any(|value| has_invalid_bytes(value));
         test
+    }
+
+    /// Makes this compare the original text as HAProxy compares the converted one. HAProxy does not
+    /// convert the patterns, so without `-i`, one with a letter of the other case never matches.
+    pub(super) fn apply_case_conversion(&mut self, case: LetterCase) {
+        match self.method.as_str() {
+            _ if self.ignores_case => {}
+            "reg" => self.is_fully_parsed &= self.values.iter().all(|it| case.fits_regex(it)),
+            "" | "str" | "beg" | "end" | "sub" | "dir" | "dom" => {
+                self.may_be_empty |= !self.values.is_empty();
+                self.values.retain(|value| !value.contains(|letter| case.excludes(letter)));
+            }
+            _ => {}
+        }
+        self.ignores_case = true;
     }
 
     /// Matches any of the patterns. Returns `None` if one is not supported.

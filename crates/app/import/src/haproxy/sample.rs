@@ -1,7 +1,7 @@
 //! Parses HAProxy's sample expressions, such as `req.hdr(host),lower`, and the log formats that
 //! contain them.
 
-use crate::haproxy::acl_match_args::AclComparison;
+use crate::haproxy::acl_match_args::{AclComparison, LetterCase};
 use crate::haproxy::bind::BindAddress;
 use crate::source_files::SourceFiles;
 use crate::string_template::{RequestVariable, StringTemplate};
@@ -61,8 +61,13 @@ impl SampleExpression {
         self.converters.iter().any(|converter| split_call(converter).0 == "url_dec")
     }
 
-    pub(super) fn ignores_case(&self) -> bool {
-        self.converters.iter().any(|converter| converter == "lower" || converter == "upper")
+    /// Returns the case to which the converters finally change all letters.
+    pub(super) fn letter_case(&self) -> Option<LetterCase> {
+        self.converters.iter().rev().find_map(|converter| match converter.as_str() {
+            "lower" => Some(LetterCase::Lower),
+            "upper" => Some(LetterCase::Upper),
+            _ => None,
+        })
     }
 
     /// Returns the sample's value at a listen address, or `None` if Ferrovia has no such variable.

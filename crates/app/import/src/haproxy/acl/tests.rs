@@ -38,6 +38,17 @@ fn acls_with_the_same_name_are_joined_with_or() {
 }
 
 #[test]
+fn pattern_in_the_other_case_does_not_match_a_converted_sample() {
+    check("use if { path,lower -m beg /A }", Some("!PathPrefix(`/`)"));
+    check("use if { path,lower -m beg /A /b }", Some("PathRegexp(`(?i)^/b`)"));
+    check("use if { path,lower,upper -m beg /A /b }", Some("PathRegexp(`(?i)^/A`)"));
+    check("use if { path,lower -i -m beg /A }", Some("PathRegexp(`(?i)^/A`)"));
+    check("use if { hdr(X-A),lower B }", Some("!PathPrefix(`/`)"));
+    check("use if { path,lower -m reg ^/a[a-zA-Z] }", Some("PathRegexp(`(?i)^/a[a-zA-Z]`)"));
+    check("use if { path,lower -m reg ^/(A|b) }", None);
+}
+
+#[test]
 fn sample_fetches_become_rule_matchers() {
     check("use if { hdr_beg(host) -i blog. }", Some(r"HostRegexp(`^blog\.`)"));
     check("use if { req.hdr(host),lower -m end .a.org }", Some(r"HostRegexp(`\.a\.org$`)"));
