@@ -53,20 +53,20 @@ impl<'a> ResolvedFile<'_, 'a> {
         )
     }
 
-    /// Returns the guards of a router of this file, without those of its parents.
-    pub(super) fn guards(&self, protocol: Protocol, name: &str) -> Protection {
+    /// Returns the guards and filters of a router of this file, without those of its parents.
+    pub(super) fn protection_of(&self, protocol: Protocol, name: &str) -> Protection {
         let definitions = &self.resolution.definitions;
         let qualified = definitions.scope(self.source).qualify(name);
-        let mut guards = self.router_protection(&qualified, self.router(protocol, name));
+        let mut protection = self.router_protection(&qualified, self.router(protocol, name));
         // Neither an unknown service nor the built-in TLS options are a sign of a guard.
-        guards.checks.retain(|check| match check.kind {
+        protection.checks.retain(|check| match check.kind {
             Kind::Service if !check.is_resolved() => false,
             Kind::TlsOptions if check.name == DEFAULT_OPTIONS => {
                 self.owner(check.kind, DEFAULT_OPTIONS).is_some()
             }
-            _ => check.is_guard,
+            _ => true,
         });
-        guards
+        protection
     }
 
     pub(super) fn destinations(&self, protocol: Protocol, service: &'a str) -> Destinations {

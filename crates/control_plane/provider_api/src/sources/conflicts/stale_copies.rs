@@ -25,9 +25,12 @@ pub(super) struct StaleCopySearch<'r, 'a> {
     site_guards: HashMap<(Kind, usize, &'a str), Vec<usize>>,
 }
 
+/// A router with access control.
 struct GuardedRouter<'a> {
     source: usize,
     name: &'a str,
+    /// Otherwise it has only filters, such as a denylist.
+    has_guard: bool,
     destinations: Destinations,
 }
 
@@ -99,16 +102,16 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
     ) -> Option<(usize, &'a str)> {
         let (original, copy) = (self.file(original), self.file(copy));
         let own = lineage(copy, protocol, name);
-        let has_guards = |other: &Ancestor<'_>| {
-            other.guards.checks.iter().all(|check| {
+        let has_checks = |other: &Ancestor<'_>| {
+            other.protection.checks.iter().all(|check| {
                 let wanted = Protection { checks: vec![check.clone()] };
-                is_always_passed(&own, |it| it.guards.includes(&wanted))
+                is_always_passed(&own, |it| it.protection.includes(&wanted))
             })
         };
         let has_limits = |other: &Ancestor<'_>| {
             is_always_passed(&own, |it| it.router.keeps_client_limits_of(&other.router))
         };
-        if !lineage(original, protocol, name).iter().all(|it| has_guards(it) && has_limits(it)) {
+        if !lineage(original, protocol, name).iter().all(|it| has_checks(it) && has_limits(it)) {
             return Some((original.source, name));
         }
         let guarded = self
@@ -119,16 +122,18 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
             .site_guards
             .entry((protocol.router, original.source, name))
             .or_insert_with(|| select_site_guards(guarded, original, protocol, name));
-        // One that is ignored, or has no guard, leaves its path to the copy.
-        let has_own_version = |name| {
-            copy.owner(protocol.router, name) == Some(copy.source)
-                && copy.guards(protocol, name).has_guard()
+        // One that is ignored leaves its path to the copy. A filter does not replace a guard.
+        let has_own_version = |other: &GuardedRouter<'a>| {
+            copy.owner(protocol.router, other.name) == Some(copy.source) && {
+                let own = copy.protection_of(protocol, other.name);
+                if other.has_guard { own.has_guard() } else { own.restricts_access() }
+            }
         };
         let is_bypassed = |other: &&GuardedRouter<'a>| {
             let file = ResolvedFile { source: other.source, ..original };
             other.may_reach(destinations)
-                && !has_own_version(other.name)
-                && !lineage(file, protocol, other.name).iter().all(has_guards)
+                && !has_own_version(other)
+                && !lineage(file, protocol, other.name).iter().all(has_checks)
         };
         let bypassed = site_guards.iter().map(|&position| &guarded[position]).find(is_bypassed)?;
         Some((bypassed.source, bypassed.name))
@@ -171,9 +176,15 @@ fn find_guarded_routers<'a>(
     for source in 0..definitions.states.len() {
         let file = ResolvedFile { source, ..any_file };
         for name in definitions.names(source, protocol.router) {
-            if file.guards(protocol, name).has_guard() {
+            let protection = file.protection_of(protocol, name);
+            if protection.restricts_access() {
                 let destinations = file.destinations(protocol, file.router(protocol, name).service);
-                found.push(GuardedRouter { source, name, destinations });
+                found.push(GuardedRouter {
+                    source,
+                    name,
+                    has_guard: protection.has_guard(),
+                    destinations,
+                });
             }
         }
     }
@@ -210,7 +221,7 @@ fn select_site_guards<'a>(
 struct Ancestor<'a> {
     /// Without the parents that were found.
     router: RouterView<'a>,
-    guards: Protection,
+    protection: Protection,
     /// Their positions in the lineage.
     parents: Vec<usize>,
 }
@@ -235,7 +246,11 @@ fn lineage<'a>(file: ResolvedFile<'_, 'a>, protocol: Protocol, name: &'a str) ->
             parents.push(position.unwrap_or(names.len()));
             names.extend(position.is_none().then_some(parent));
         }
-        ancestors.push(Ancestor { router, guards: file.guards(protocol, name), parents });
+        ancestors.push(Ancestor {
+            router,
+            protection: file.protection_of(protocol, name),
+            parents,
+        });
     }
     ancestors
 }

@@ -8,7 +8,9 @@ fn file(routers: &str, url: &str) -> String {
         "http:
   routers: {{{routers}}}
   services: {{app: {{loadBalancer: {{servers: [{{url: '{url}'}}]}}}}}}
-  middlewares: {{office: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}"
+  middlewares:
+    office: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}
+    abuse: {{denyip: {{ipDenyList: [192.0.2.0/24]}}}}"
     )
 }
 
@@ -26,6 +28,8 @@ fn copy_without_the_access_control_of_the_same_servers_is_closed() {
         "web: {rule: 'Host(`new`) && ClientIP(`10.0.0.0/8`)', service: app}",
         "web: {rule: Host(`new`), entryPoints: [office], service: app}",
         &format!("web: {{rule: Host(`new`), service: app}}, {ADMIN}"),
+        &GUARDED.replace("office", "abuse"),
+        &format!("web: {{rule: Host(`new`), service: app}}, {ADMIN}").replace("office", "abuse"),
     ] {
         let first = file(routers, "http://app");
         check(&first, &file(PUBLIC, "http://app"), "closed");
@@ -52,6 +56,8 @@ fn copy_that_bypasses_nothing_serves() {
     // The first file's guard overrides the stale one.
     let stale = file(&guarded, "http://app").replace("10.0.0.0/8", "0.0.0.0/1");
     check(&file(GUARDED, "http://app"), &stale, "web~b");
+    let filtered = |router: &str| file(&router.replace("office", "abuse"), "http://app");
+    check(&filtered(GUARDED), &filtered(&guarded), "web~b");
 }
 
 #[test]
@@ -61,6 +67,7 @@ fn copy_needs_a_guarded_router_of_its_own_that_serves() {
     for (admin, expected) in [
         (own_admin.clone(), "web~b"),
         (own_admin.replace("[office]", "[]"), "closed"),
+        (own_admin.replace("[office]", "[abuse]"), "closed"),
         // The first file's router overrides this one.
         (ADMIN.to_owned(), "closed"),
     ] {
