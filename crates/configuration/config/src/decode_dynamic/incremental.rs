@@ -16,7 +16,7 @@ use super::stray_keys::is_restriction_of;
 use super::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use crate::confusables;
 use crate::diagnostic::Diagnostic;
-use crate::dynamic::{Configuration, ObjectMap};
+use crate::dynamic::Configuration;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use crate::parse::{FileFormat, parse_document, parse_yaml_lines, strip_bom};
 
@@ -66,15 +66,13 @@ pub fn decode_text_with<T>(
     }
     confusables::check_indentation(&root)?;
     let mut decoded = DecodedConfig { file, ..DecodedConfig::default() };
-    decoded.decode_sections(&root);
+    let nothing = Configuration::default();
+    decoded.decode_sections(&root, previous.map_or(&nothing, |it| &it.configuration));
     decoded.source_index.compute_offsets(&text, (1, 0));
     if format != FileFormat::Yaml || parsed.has_anchors {
         decoded.source_index.clear_self_contained();
     }
     decoded.origin = Origin::from_text(text, format);
-    if let Some(previous) = previous {
-        reuse_unchanged(&mut decoded.configuration, &previous.configuration);
-    }
     Ok(decoded)
 }
 
@@ -113,7 +111,7 @@ fn decode_change(
     };
     let configuration = &mut part.configuration;
     with_named!(kind, configuration, named => gone.iter().for_each(|name| drop(named.remove(*name))));
-    part.decode_objects(&parsed.root, kind);
+    part.decode_objects(&parsed.root, kind, &previous.configuration);
     part.source_index.compute_offsets(lines, (first.location.line, first.offset));
     let is_regular = part.source_index.entries.iter().all(|entry| entry.is_self_contained);
     let may_be_outdented = part.rejected.iter().any(|it| is_restriction_of(kind, &it.name));
@@ -151,9 +149,6 @@ impl DecodedConfig {
         let old_lines = old[affected.start].location.line
             ..old.get(affected.end).map_or(u32::MAX, |next| next.location.line);
         let gone: HashSet<&str> = object_names(&old[affected.clone()]).collect();
-        for name in object_names(&self.source_index.entries) {
-            reuse_object(kind, name, &mut self.configuration, &previous.configuration);
-        }
 
         let mut entries = Vec::with_capacity(old.len() + self.source_index.entries.len());
         entries.extend_from_slice(&old[..affected.start]);
@@ -283,56 +278,6 @@ fn has_duplicate_keys(new: &[Entry], old: &[Entry], affected: &Range<usize>) -> 
     let above = old[..affected.start].iter().rev().map_while(is_twin);
     let below = old[affected.end..].iter().map_while(is_twin);
     above.chain(below).any(|is_twin| is_twin)
-}
-
-/// Makes unchanged objects share their `Arc` with the previous configuration.
-fn reuse_unchanged(current: &mut Configuration, previous: &Configuration) {
-    reuse_objects(&mut current.http.routers, &previous.http.routers);
-    reuse_objects(&mut current.http.services, &previous.http.services);
-    reuse_objects(&mut current.http.middlewares, &previous.http.middlewares);
-}
-
-fn reuse_objects<T: PartialEq>(current: &mut ObjectMap<Arc<T>>, previous: &ObjectMap<Arc<T>>) {
-    for (name, object) in current.iter_mut() {
-        reuse_if_equal(name, object, previous);
-    }
-}
-
-fn reuse_object(
-    kind: ConfigObjectKind,
-    name: &str,
-    current: &mut Configuration,
-    previous: &Configuration,
-) {
-    fn reuse_in_map<T: PartialEq>(
-        name: &str,
-        current: &mut ObjectMap<Arc<T>>,
-        previous: &ObjectMap<Arc<T>>,
-    ) {
-        if let Some(object) = current.get_mut(name) {
-            reuse_if_equal(name, object, previous);
-        }
-    }
-    match kind {
-        ConfigObjectKind::Router => {
-            reuse_in_map(name, &mut current.http.routers, &previous.http.routers)
-        }
-        ConfigObjectKind::Service => {
-            reuse_in_map(name, &mut current.http.services, &previous.http.services)
-        }
-        ConfigObjectKind::Middleware => {
-            reuse_in_map(name, &mut current.http.middlewares, &previous.http.middlewares)
-        }
-        _ => {}
-    }
-}
-
-fn reuse_if_equal<T: PartialEq>(name: &str, object: &mut Arc<T>, previous: &ObjectMap<Arc<T>>) {
-    if let Some(previous) = previous.get(name)
-        && previous == object
-    {
-        *object = Arc::clone(previous);
-    }
 }
 
 fn count_newlines(text: &str) -> i64 {

@@ -225,7 +225,7 @@ impl RejectedObject {
 /// decode as empty.
 pub fn decode_dynamic(root: ConfigTreeNode) -> DecodedConfig {
     let mut decoded = DecodedConfig { file: Arc::clone(&root.location.file), ..Default::default() };
-    decoded.decode_sections(&root);
+    decoded.decode_sections(&root, &Configuration::default());
     decoded.origin = Origin::Tree(root);
     decoded
 }

@@ -10,7 +10,7 @@ use super::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use crate::decode;
 use crate::diagnostic::{Diagnostic, SourceLocation};
 use crate::diagnostic_object::DiagnosticObject;
-use crate::dynamic::Configuration;
+use crate::dynamic::{Configuration, ObjectMap};
 use crate::load_static::is_extension_key;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey};
 use crate::suggest;
@@ -44,8 +44,8 @@ macro_rules! with_named {
 pub(super) use with_named;
 
 impl DecodedConfig {
-    /// Decodes all sections of a tree.
-    pub(super) fn decode_sections(&mut self, root: &ConfigTreeNode) {
+    /// Decodes all sections of a tree. Objects that are equal in `previous` share its memory.
+    pub(super) fn decode_sections(&mut self, root: &ConfigTreeNode, previous: &Configuration) {
         for (key, section) in self.filter_known_entries(root, "", SECTIONS) {
             let (known_keys, kinds): (_, &[ConfigObjectKind]) = match key {
                 "http" => (HTTP_SECTIONS, HTTP_KINDS),
@@ -55,7 +55,7 @@ impl DecodedConfig {
             };
             for (key, objects) in self.filter_known_entries(section, key, known_keys) {
                 if let Some(kind) = kinds.iter().find(|kind| kind.section()[1] == key) {
-                    self.decode_objects(objects, *kind);
+                    self.decode_objects(objects, *kind, previous);
                 }
             }
         }
@@ -68,18 +68,18 @@ impl DecodedConfig {
     }
 
     /// Decodes the objects of one section.
-    pub(super) fn decode_objects(&mut self, node: &ConfigTreeNode, kind: ConfigObjectKind) {
+    pub(super) fn decode_objects(
+        &mut self,
+        node: &ConfigTreeNode,
+        kind: ConfigObjectKind,
+        previous: &Configuration,
+    ) {
         let mut configuration = std::mem::take(&mut self.configuration);
         match kind {
             ConfigObjectKind::Certificate => {
                 self.decode_certificates(node, &mut configuration.tls.certificates)
             }
-            kind => {
-                with_named!(kind, &mut configuration, named => self.decode_object_map(node, kind, named))
-            }
-        }
-        if kind == ConfigObjectKind::Service {
-            mark_optional_health_checks(node, &mut configuration);
+            kind => self.decode_object_map(node, kind, &mut configuration, previous),
         }
         self.configuration = configuration;
     }
@@ -187,11 +187,12 @@ impl DecodedConfig {
         self.diagnostics.push(diagnostic.with_location(Some(location.clone())));
     }
 
-    fn decode_object_map<T: DeserializeOwned>(
+    fn decode_object_map(
         &mut self,
         node: &ConfigTreeNode,
         kind: ConfigObjectKind,
-        objects: &mut impl Extend<(String, T)>,
+        configuration: &mut Configuration,
+        previous: &Configuration,
     ) {
         let entries = match &node.value {
             ConfigTreeValue::Mapping(entries) => entries.as_slice(),
@@ -222,10 +223,15 @@ impl DecodedConfig {
                 continue;
             }
             let object = DiagnosticObject::new(kind, name);
-            match self.decode_object(&object, node) {
-                Some(value) => objects.extend([(name.clone(), value)]),
+            with_named!(kind, &mut *configuration, named => match self.decode_object(&object, node) {
+                Some(value) => _ = named.insert(name.clone(), value),
                 None => self.rejected.push(recover_object(kind, name, node)),
+            });
+            if kind == ConfigObjectKind::Service {
+                mark_optional_health_check(name, node, configuration);
             }
+            // Right away, so that a reload never holds all objects of a large file twice.
+            reuse_if_unchanged(kind, name, configuration, previous);
         }
     }
 
@@ -265,16 +271,48 @@ impl DecodedConfig {
     }
 }
 
-/// Marks each parent service's `healthCheck: []`, which the control plane validates after merging.
-fn mark_optional_health_checks(services: &ConfigTreeNode, configuration: &mut Configuration) {
-    for (key, node) in services.entries() {
-        let mut written = node.entries().iter().filter_map(|(_, kind)| kind.child("healthCheck"));
-        if written.any(ConfigTreeNode::is_empty_list)
-            && let Some(service) = configuration.http.services.get_mut(&key.text)
-            && let Some(Some(check)) = Arc::make_mut(service).child_health_check_mut()
+/// Marks a parent service's `healthCheck: []`, which the control plane validates after merging.
+fn mark_optional_health_check(
+    name: &str,
+    node: &ConfigTreeNode,
+    configuration: &mut Configuration,
+) {
+    let mut written = node.entries().iter().filter_map(|(_, kind)| kind.child("healthCheck"));
+    if written.any(ConfigTreeNode::is_empty_list)
+        && let Some(service) = configuration.http.services.get_mut(name)
+        && let Some(Some(check)) = Arc::make_mut(service).child_health_check_mut()
+    {
+        check.is_optional = true;
+    }
+}
+
+/// Makes an object share its `Arc` with the previous configuration, if both are equal.
+fn reuse_if_unchanged(
+    kind: ConfigObjectKind,
+    name: &str,
+    current: &mut Configuration,
+    previous: &Configuration,
+) {
+    fn reuse<T: PartialEq>(
+        name: &str,
+        current: &mut ObjectMap<Arc<T>>,
+        previous: &ObjectMap<Arc<T>>,
+    ) {
+        if let Some(previous) = previous.get(name)
+            && let Some(object) = current.get_mut(name)
+            && previous == object
         {
-            check.is_optional = true;
+            *object = Arc::clone(previous);
         }
+    }
+    let (current, previous) = (&mut current.http, &previous.http);
+    match kind {
+        ConfigObjectKind::Router => reuse(name, &mut current.routers, &previous.routers),
+        ConfigObjectKind::Service => reuse(name, &mut current.services, &previous.services),
+        ConfigObjectKind::Middleware => {
+            reuse(name, &mut current.middlewares, &previous.middlewares)
+        }
+        _ => {}
     }
 }
 

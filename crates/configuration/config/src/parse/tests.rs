@@ -186,3 +186,11 @@ fn format_is_chosen_by_file_extension() {
     assert_eq!(FileFormat::from_file_name("b.ini"), None);
     assert_eq!(FileFormat::from_file_name("toml"), None);
 }
+
+#[test]
+fn yaml_collections_keep_no_spare_capacity() {
+    let root = parse("servers: [a]", "f", FileFormat::Yaml).expect("a valid text");
+    let ConfigTreeValue::Mapping(entries) = &root.value else { panic!("{root:?}") };
+    let ConfigTreeValue::Sequence(items) = &entries[0].1.value else { panic!("{root:?}") };
+    assert_eq!((entries.capacity(), items.capacity()), (1, 1));
+}

@@ -146,12 +146,7 @@ impl Builder {
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let Some(open) = self.open_collections.pop() else { return Ok(()) };
-                let value = match open.collection {
-                    Collection::Sequence(nodes) => ConfigTreeValue::Sequence(nodes),
-                    Collection::Mapping(mapping) => {
-                        ConfigTreeValue::Mapping(mapping.into_entries()?)
-                    }
-                };
+                let value = open.collection.into_value()?;
                 self.attach_node(
                     ConfigTreeNode { value, location: open.location },
                     open.anchor,
@@ -241,6 +236,24 @@ impl Builder {
         let (line, column) = (saturate(marker.line()).max(1), saturate(marker.col() + 1));
         let line = line.saturating_add(self.line_offset);
         SourceLocation::new(Arc::clone(&self.file), line, column)
+    }
+}
+
+impl Collection {
+    /// Gives up spare capacity. Most collections have one or two items, so it would double the
+    /// size of the tree, which a reload holds beside the running configuration.
+    fn into_value(self) -> Result<ConfigTreeValue, ParseError> {
+        match self {
+            Self::Sequence(mut nodes) => {
+                nodes.shrink_to_fit();
+                Ok(ConfigTreeValue::Sequence(nodes))
+            }
+            Self::Mapping(mapping) => {
+                let mut entries = mapping.into_entries()?;
+                entries.shrink_to_fit();
+                Ok(ConfigTreeValue::Mapping(entries))
+            }
+        }
     }
 }
 
