@@ -17,6 +17,7 @@ mod definitions;
 mod files;
 mod hostnames;
 mod instances;
+mod lineage;
 mod protocol;
 mod references;
 mod resolution;
