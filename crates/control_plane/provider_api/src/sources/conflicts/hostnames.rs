@@ -49,6 +49,21 @@ impl NamedHostnames {
         self.print_without(&rule?)
     }
 
+    /// Returns the hostnames, unless a wildcard, a wider rule or a mistake may add others.
+    pub(super) fn as_exact(&self) -> Option<&HashSet<String>> {
+        (self.wildcards.is_empty() && !self.may_have_any()).then_some(&self.exact)
+    }
+
+    pub(super) fn may_overlap(&self, other: &Self) -> bool {
+        self.may_have_any()
+            || other.may_have_any()
+            || self.exact.iter().chain(&self.wildcards).any(|hostname| other.contains(hostname))
+    }
+
+    fn may_have_any(&self) -> bool {
+        self.has_all || self.has_lost_hostnames
+    }
+
     fn contains(&self, hostname: &str) -> bool {
         let overlaps = |other: &String| patterns_overlap(hostname, other);
         self.has_all

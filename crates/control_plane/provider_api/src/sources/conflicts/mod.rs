@@ -15,6 +15,7 @@
 mod containers;
 mod definitions;
 mod files;
+mod guarded_routers;
 mod hostnames;
 mod instances;
 mod lineage;

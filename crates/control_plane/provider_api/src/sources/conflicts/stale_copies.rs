@@ -10,7 +10,7 @@ use config::decode_dynamic::ConfigObjectKind as Kind;
 use config::protection::Protection;
 
 use super::definitions::SharedName;
-use super::hostnames::NamedHostnames;
+use super::guarded_routers::{GuardedRouter, GuardedRouters};
 use super::lineage::{Ancestor, is_always_passed, lineage};
 use super::protocol::Protocol;
 use super::resolution::Resolution;
@@ -19,25 +19,13 @@ use super::resolved_files::{Destination, Destinations, ResolvedFile};
 pub(super) struct StaleCopySearch<'r, 'a> {
     resolution: &'r Resolution<'a>,
     consulted: &'r RefCell<HashSet<(Kind, String)>>,
-    /// The guarded routers of all files by kind, once they were needed.
-    guarded_routers: HashMap<Kind, Vec<GuardedRouter<'a>>>,
-    /// The positions of those that belong to the site of a router, by its kind, file and name.
-    site_guards: HashMap<(Kind, usize, &'a str), Vec<usize>>,
-}
-
-/// A router with access control.
-struct GuardedRouter<'a> {
-    source: usize,
-    name: &'a str,
-    /// Otherwise it has only filters, such as a denylist.
-    has_guard: bool,
-    destinations: Destinations,
-}
-
-impl GuardedRouter<'_> {
-    fn may_reach(&self, others: &Destinations) -> bool {
-        self.destinations.is_incomplete || !self.destinations.known.is_disjoint(&others.known)
-    }
+    /// By kind, once they were needed.
+    guarded_routers: HashMap<Kind, GuardedRouters<'a>>,
+    /// The positions of an original's guarded routers that a copy has no version of. The key has the
+    /// files of both, and a destination.
+    unreplaced: HashMap<(Kind, [usize; 2], Option<Destination>), Vec<usize>>,
+    /// The positions of those that other files add to a router's site, by its file and name.
+    added_guards: HashMap<(Kind, usize, &'a str), BTreeSet<usize>>,
 }
 
 /// A router that must not serve.
@@ -52,7 +40,13 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         resolution: &'r Resolution<'a>,
         consulted: &'r RefCell<HashSet<(Kind, String)>>,
     ) -> Self {
-        Self { resolution, consulted, guarded_routers: HashMap::new(), site_guards: HashMap::new() }
+        Self {
+            resolution,
+            consulted,
+            guarded_routers: HashMap::new(),
+            unreplaced: HashMap::new(),
+            added_guards: HashMap::new(),
+        }
     }
 
     /// Returns `true` if a new router in any file could change the results so far.
@@ -114,29 +108,33 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         if !lineage(original, protocol, name).iter().all(|it| has_checks(it) && has_limits(it)) {
             return Some((original.source, name));
         }
-        let guarded = self
+        let kind = protocol.router;
+        let guarded = &*self
             .guarded_routers
-            .entry(protocol.router)
-            .or_insert_with(|| find_guarded_routers(original, protocol));
-        let site_guards = self
-            .site_guards
-            .entry((protocol.router, original.source, name))
-            .or_insert_with(|| select_site_guards(guarded, original, protocol, name));
-        // One that is ignored leaves its path to the copy. A filter does not replace a guard.
-        let has_own_version = |other: &GuardedRouter<'a>| {
-            copy.owner(protocol.router, other.name) == Some(copy.source) && {
-                let own = copy.protection_of(protocol, other.name);
-                if other.has_guard { own.has_guard() } else { own.restricts_access() }
-            }
+            .entry(kind)
+            .or_insert_with(|| GuardedRouters::find(original, protocol));
+        let is_unreplaced = |&it: &usize| !has_own_version(copy, protocol, &guarded.all[it]);
+        let is_bypassed = |&it: &usize| {
+            let other = &guarded.all[it];
+            other.may_reach(destinations) && !other.lineage.iter().all(has_checks)
         };
-        let is_bypassed = |other: &&GuardedRouter<'a>| {
-            let file = ResolvedFile { source: other.source, ..original };
-            other.may_reach(destinations)
-                && !has_own_version(other)
-                && !lineage(file, protocol, other.name).iter().all(has_checks)
+        let find_in_original = |destination: Option<Destination>| {
+            let key = (kind, [original.source, copy.source], destination.clone());
+            let unreplaced = self.unreplaced.entry(key).or_insert_with(|| {
+                let positions = guarded.in_file(original.source, destination);
+                positions.iter().copied().filter(is_unreplaced).collect()
+            });
+            unreplaced.iter().copied().find(is_bypassed)
         };
-        let bypassed = site_guards.iter().map(|&position| &guarded[position]).find(is_bypassed)?;
-        Some((bypassed.source, bypassed.name))
+        let known = destinations.known.iter().cloned().map(Some);
+        let position = known.chain([None]).find_map(find_in_original).or_else(|| {
+            let added = self
+                .added_guards
+                .entry((kind, original.source, name))
+                .or_insert_with(|| guarded.beside(original, protocol, name));
+            added.iter().copied().find(|it| is_bypassed(it) && is_unreplaced(it))
+        })?;
+        Some((guarded.all[position].source, guarded.all[position].name))
     }
 
     /// Returns what a router may have reached before a mistake hid it, so that no typo opens a copy.
@@ -166,53 +164,16 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
     }
 }
 
-/// Searches all files of the resolution that `any_file` belongs to.
-fn find_guarded_routers<'a>(
-    any_file: ResolvedFile<'_, 'a>,
+/// Returns `true` if a copy has its own router in place of a guarded one. One that is ignored leaves
+/// its path to the copy, and a filter does not replace a guard.
+fn has_own_version(
+    copy: ResolvedFile<'_, '_>,
     protocol: Protocol,
-) -> Vec<GuardedRouter<'a>> {
-    let definitions = &any_file.resolution.definitions;
-    let mut found = Vec::new();
-    for source in 0..definitions.states.len() {
-        let file = ResolvedFile { source, ..any_file };
-        for name in definitions.names(source, protocol.router) {
-            let protection = file.protection_of(protocol, name);
-            if protection.restricts_access() {
-                let destinations = file.destinations(protocol, file.router(protocol, name).service);
-                found.push(GuardedRouter {
-                    source,
-                    name,
-                    has_guard: protection.has_guard(),
-                    destinations,
-                });
-            }
-        }
+    other: &GuardedRouter<'_>,
+) -> bool {
+    if copy.owner(protocol.router, other.name) != Some(copy.source) {
+        return false;
     }
-    found
-}
-
-/// Returns the positions of the guarded routers that are in a router's file, or that may share a
-/// server and a hostname with it.
-fn select_site_guards<'a>(
-    guarded: &[GuardedRouter<'a>],
-    file: ResolvedFile<'_, 'a>,
-    protocol: Protocol,
-    name: &'a str,
-) -> Vec<usize> {
-    let destinations = file.destinations(protocol, file.router(protocol, name).service);
-    let mut hostnames = NamedHostnames::default();
-    for root in lineage(file, protocol, name).iter().filter(|it| it.parents.is_empty()) {
-        hostnames.add(root.router.rule);
-    }
-    let shares_hostname = |other: &GuardedRouter<'a>| {
-        let ancestors =
-            lineage(ResolvedFile { source: other.source, ..file }, protocol, other.name);
-        let mut rules =
-            ancestors.iter().filter(|it| it.parents.is_empty()).map(|it| it.router.rule);
-        rules.any(|rule| hostnames.remove_from(rule).as_deref() != Some(rule))
-    };
-    let is_of_site = |other: &GuardedRouter<'a>| {
-        other.source == file.source || other.may_reach(&destinations) && shares_hostname(other)
-    };
-    (0..guarded.len()).filter(|&position| is_of_site(&guarded[position])).collect()
+    let own = copy.protection_of(protocol, other.name);
+    if other.has_guard() { own.has_guard() } else { own.restricts_access() }
 }

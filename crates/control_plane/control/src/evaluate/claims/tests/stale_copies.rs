@@ -86,6 +86,15 @@ fn guard_that_a_third_file_adds_to_the_site_closes_the_copy() {
         (admin.clone(), "http://app", "closed"),
         (admin.clone(), "http://other", "web~b"),
         (admin.replace("new", "unrelated"), "http://app", "web~b"),
+        (
+            admin.replace("Host(`new`)", "(Host(`unrelated`) || Host(`NEW`))"),
+            "http://app",
+            "closed",
+        ),
+        (admin.replace("Host(`new`) && ", ""), "http://app", "closed"),
+        (admin.replace("`new`", "`*.unrelated`"), "http://app", "web~b"),
+        // The first file overrides this router, so its guard is not in force.
+        (GUARDED.replace("service: app", "service: own"), "http://app", "web~b"),
     ] {
         let mut cluster = Cluster::default();
         for (text, expected) in [("{}".to_owned(), "web~b"), (third(&router, url), expected)] {
