@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use crate::condition::{Condition, escape_regex};
 use crate::haproxy::environment::UNSET_PATTERN;
+use crate::haproxy::letter_case::LetterCase;
 use crate::invalid_utf8::has_invalid_bytes;
 use crate::source_files::SourceFiles;
 
@@ -19,32 +20,6 @@ pub(super) struct AclComparison {
     pub(super) may_be_empty: bool,
     /// Whether all flags are known, all files could be read, and all patterns are UTF-8.
     pub(super) is_fully_parsed: bool,
-}
-
-/// The result of the converter `lower` or `upper`. Both change only ASCII letters.
-#[derive(Clone, Copy)]
-pub(super) enum LetterCase {
-    Lower,
-    Upper,
-}
-
-impl LetterCase {
-    fn excludes(self, letter: char) -> bool {
-        match self {
-            Self::Lower => letter.is_ascii_uppercase(),
-            Self::Upper => letter.is_ascii_lowercase(),
-        }
-    }
-
-    /// Returns `true` if a regex matches the converted text as it would match the original with `-i`.
-    fn fits_regex(self, pattern: &str) -> bool {
-        // These cover both cases alike.
-        let caseless = [r"\\", "a-zA-Z", "A-Za-z", "a-fA-F", "A-Fa-f", "[:alpha:]", "[:alnum:]"];
-        let escapes = "AbBdDsSwWz".chars().map(|letter| format!(r"\{letter}"));
-        let parts = caseless.into_iter().map(str::to_owned).chain(escapes);
-        let rest = parts.fold(pattern.to_owned(), |rest, part| rest.replace(&part, ""));
-        pattern.starts_with("(?i)") || !rest.contains(|letter| self.excludes(letter))
-    }
 }
 
 impl AclComparison {
@@ -102,11 +77,13 @@ impl AclComparison {
     /// Makes this compare the original text as HAProxy compares the converted one. HAProxy does not
     /// convert the patterns, so without `-i`, one with a letter of the other case never matches.
     pub(super) fn apply_case_conversion(&mut self, case: LetterCase) {
+        self.may_be_empty |= !self.values.is_empty();
         match self.method.as_str() {
             _ if self.ignores_case => {}
-            "reg" => self.is_fully_parsed &= self.values.iter().all(|it| case.fits_regex(it)),
+            "reg" => {
+                self.values = self.values.iter().filter_map(|it| case.prune_regex(it)).collect()
+            }
             "" | "str" | "beg" | "end" | "sub" | "dir" | "dom" => {
-                self.may_be_empty |= !self.values.is_empty();
                 self.values.retain(|value| !value.contains(|letter| case.excludes(letter)));
             }
             _ => {}

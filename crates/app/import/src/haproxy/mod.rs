@@ -27,6 +27,7 @@ mod health_checks;
 mod invalid_bytes;
 mod keyword_allowlist;
 mod legacy_filters;
+mod letter_case;
 mod lowering;
 mod map_files;
 mod parse;

@@ -1,8 +1,9 @@
 //! Parses HAProxy's sample expressions, such as `req.hdr(host),lower`, and the log formats that
 //! contain them.
 
-use crate::haproxy::acl_match_args::{AclComparison, LetterCase};
+use crate::haproxy::acl_match_args::AclComparison;
 use crate::haproxy::bind::BindAddress;
+use crate::haproxy::letter_case::LetterCase;
 use crate::source_files::SourceFiles;
 use crate::string_template::{RequestVariable, StringTemplate};
 
@@ -61,12 +62,13 @@ impl SampleExpression {
         self.converters.iter().any(|converter| split_call(converter).0 == "url_dec")
     }
 
-    /// Returns the case to which the converters finally change all letters.
+    /// Returns the case of the final text, if a converter changes it.
     pub(super) fn letter_case(&self) -> Option<LetterCase> {
-        self.converters.iter().rev().find_map(|converter| match converter.as_str() {
+        self.converters.iter().fold(None, |case, converter| match split_call(converter).0 {
             "lower" => Some(LetterCase::Lower),
             "upper" => Some(LetterCase::Upper),
-            _ => None,
+            "url_dec" => case.and(Some(LetterCase::Mixed)),
+            _ => case,
         })
     }
 
