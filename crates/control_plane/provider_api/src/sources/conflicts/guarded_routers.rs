@@ -1,117 +1,186 @@
-//! An index of the routers with access control in all files, to find those of one site.
+//! An index of the routers with access control in all files, to find those that a copy bypasses.
 //!
-//! Thousands of routers may share a name with another, so none may cost a scan of all.
+//! Thousands of routers may share a name with another, so none may cost a scan of all. They are
+//! listed by site and destination, and those with the same access control are compared only once.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
-use super::hostnames::NamedHostnames;
+use config::protection::Protection;
+
+use super::hostnames::{NamedHostnames, enclosing_wildcards};
 use super::lineage::{Ancestor, lineage};
 use super::protocol::Protocol;
 use super::resolved_files::{Destination, Destinations, ResolvedFile};
 
-#[derive(Default)]
 pub(super) struct GuardedRouters<'a> {
-    pub(super) all: Vec<GuardedRouter<'a>>,
-    /// Positions by file and destination. `None` lists the routers with a hidden destination.
-    by_destination: HashMap<(usize, Option<Destination>), Vec<usize>>,
-    /// Positions by hostname. `None` lists the routers that name more than exact hostnames.
-    by_hostname: HashMap<Option<String>, Vec<usize>>,
+    protocol: Protocol,
+    protections: Protections,
+    /// The destination `None` lists the routers that have a hidden one.
+    listings: HashMap<Site, HashMap<Option<Destination>, Listing<'a>>>,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct GuardedRouter<'a> {
     pub(super) source: usize,
     pub(super) name: &'a str,
-    pub(super) lineage: Vec<Ancestor<'a>>,
-    destinations: Destinations,
-    hostnames: NamedHostnames,
+    /// Otherwise it has only filters, such as a denylist.
+    has_guard: bool,
 }
 
-impl GuardedRouter<'_> {
-    pub(super) fn may_reach(&self, others: &Destinations) -> bool {
-        self.destinations.is_incomplete || !self.destinations.known.is_disjoint(&others.known)
-    }
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Site {
+    File(usize),
+    /// The routers that name this hostname or wildcard.
+    Hostname(String),
+    /// The routers that name anything below this wildcard.
+    Below(String),
+}
 
-    /// Returns `false` if it has only filters, such as a denylist.
-    pub(super) fn has_guard(&self) -> bool {
-        self.lineage[0].protection.has_guard()
-    }
+#[derive(Default)]
+struct Listing<'a> {
+    /// By the number of their protection.
+    routers: BTreeMap<usize, Vec<GuardedRouter<'a>>>,
+    /// By the file of a copy.
+    searches: HashMap<usize, Search<'a>>,
+}
+
+/// How far a listing has been searched for routers that one file has no version of.
+#[derive(Default)]
+struct Search<'a> {
+    next_protection: usize,
+    /// One router for each protection.
+    unreplaced: Vec<(usize, GuardedRouter<'a>)>,
+}
+
+/// Numbers the distinct protections.
+#[derive(Default)]
+struct Protections {
+    all: Vec<Protection>,
+    /// The last one whose checks had these names. In another file, they may mean other checks.
+    last_by_names: HashMap<Vec<String>, usize>,
 }
 
 impl<'a> GuardedRouters<'a> {
     /// Searches all files of the resolution that `any_file` belongs to.
     pub(super) fn find(any_file: ResolvedFile<'_, 'a>, protocol: Protocol) -> Self {
         let definitions = &any_file.resolution.definitions;
-        let mut found = Self::default();
+        let mut found =
+            Self { protocol, protections: Protections::default(), listings: HashMap::new() };
         for source in 0..definitions.states.len() {
             let file = ResolvedFile { source, ..any_file };
             for name in definitions.names(source, protocol.router) {
                 if file.protection_of(protocol, name).restricts_access() {
-                    found.insert(file, protocol, name);
+                    found.insert(file, name);
                 }
             }
         }
         found
     }
 
-    fn insert(&mut self, file: ResolvedFile<'_, 'a>, protocol: Protocol, name: &'a str) {
-        let (source, position) = (file.source, self.all.len());
-        let lineage = lineage(file, protocol, name);
-        let destinations = file.destinations(protocol, lineage[0].router.service);
-        let hostnames = hostnames_of(&lineage);
-        let known = destinations.known.iter().cloned().map(Some);
-        for key in known.chain(destinations.is_incomplete.then_some(None)) {
-            self.by_destination.entry((source, key)).or_default().push(position);
+    fn insert(&mut self, file: ResolvedFile<'_, 'a>, name: &'a str) {
+        let lineage = lineage(file, self.protocol, name);
+        let has_guard = lineage[0].protection.has_guard();
+        let router = GuardedRouter { source: file.source, name, has_guard };
+        let destinations = file.destinations(self.protocol, lineage[0].router.service);
+        let mut sites = vec![Site::File(file.source)];
+        for hostname in hostnames_of(&lineage) {
+            sites.extend(enclosing_wildcards(&hostname).map(Site::Below));
+            sites.push(Site::Hostname(hostname));
         }
-        // An overridden router guards no hostname, so a stale file cannot close other sites.
-        if file.owner(protocol.router, name) == Some(source) {
-            let keys = match hostnames.as_exact() {
-                Some(exact) => exact.iter().cloned().map(Some).collect(),
-                None => vec![None],
-            };
-            for key in keys {
-                self.by_hostname.entry(key).or_default().push(position);
+        let checks = lineage.into_iter().flat_map(|it| it.protection.checks).collect();
+        let protection = self.protections.number(Protection { checks });
+        for site in sites {
+            let listings = self.listings.entry(site).or_default();
+            let known = destinations.known.iter().cloned().map(Some);
+            for destination in known.chain(destinations.is_incomplete.then_some(None)) {
+                let listing = listings.entry(destination).or_default();
+                listing.routers.entry(protection).or_default().push(router);
             }
         }
-        self.all.push(GuardedRouter { source, name, lineage, destinations, hostnames });
     }
 
-    /// Returns the positions of a file's routers to a destination, or to a hidden one for `None`.
-    pub(super) fn in_file(&self, source: usize, destination: Option<Destination>) -> &[usize] {
-        self.by_destination.get(&(source, destination)).map_or(&[], Vec::as_slice)
+    /// Returns a router to one of `destinations` whose protection `is_lacking`, and that the file
+    /// `copy` has no version of. It is in the file `original`, or may share a hostname with the
+    /// first router of `original_lineage`.
+    pub(super) fn find_bypassed(
+        &mut self,
+        (original, original_lineage): (usize, &[Ancestor<'_>]),
+        copy: ResolvedFile<'_, 'a>,
+        destinations: &Destinations,
+        is_lacking: impl Fn(&Protection) -> bool,
+    ) -> Option<GuardedRouter<'a>> {
+        let mut sites = vec![Site::File(original)];
+        for hostname in hostnames_of(original_lineage) {
+            sites.extend(enclosing_wildcards(&hostname).map(Site::Hostname));
+            sites.extend([Site::Hostname(hostname.clone()), Site::Below(hostname)]);
+        }
+        let keys = Vec::from_iter(destinations.known.iter().cloned().map(Some).chain([None]));
+        let is_lacking = |number: usize| is_lacking(&self.protections.all[number]);
+        sites.iter().find_map(|site| {
+            let listings = self.listings.get_mut(site)?;
+            keys.iter().find_map(|key| {
+                listings.get_mut(key)?.find_unreplaced(copy, self.protocol, is_lacking)
+            })
+        })
     }
+}
 
-    /// Returns the positions of the other files' routers that may share a server and a hostname
-    /// with a router.
-    pub(super) fn beside(
-        &self,
-        file: ResolvedFile<'_, 'a>,
+impl<'a> Listing<'a> {
+    /// Continues the search of the file's earlier routers, so that it reads each router only once.
+    fn find_unreplaced(
+        &mut self,
+        copy: ResolvedFile<'_, 'a>,
         protocol: Protocol,
-        name: &'a str,
-    ) -> BTreeSet<usize> {
-        let destinations = file.destinations(protocol, file.router(protocol, name).service);
-        let hostnames = hostnames_of(&lineage(file, protocol, name));
-        let candidates: Vec<_> = match hostnames.as_exact() {
-            Some(exact) => {
-                let keys = exact.iter().cloned().map(Some).chain([None]);
-                keys.filter_map(|key| self.by_hostname.get(&key)).collect()
+        is_lacking: impl Fn(usize) -> bool,
+    ) -> Option<GuardedRouter<'a>> {
+        let search = self.searches.entry(copy.source).or_default();
+        if let Some(&(_, router)) = search.unreplaced.iter().find(|(it, _)| is_lacking(*it)) {
+            return Some(router);
+        }
+        for (&protection, routers) in self.routers.range(search.next_protection..) {
+            search.next_protection = protection + 1;
+            if let Some(&router) = routers.iter().find(|it| !it.has_version_in(copy, protocol)) {
+                search.unreplaced.push((protection, router));
+                if is_lacking(protection) {
+                    return Some(router);
+                }
             }
-            None => self.by_hostname.values().collect(),
-        };
-        let is_of_site = |&position: &usize| {
-            let other = &self.all[position];
-            other.source != file.source
-                && other.may_reach(&destinations)
-                && other.hostnames.may_overlap(&hostnames)
-        };
-        candidates.into_iter().flatten().copied().filter(is_of_site).collect()
+        }
+        None
+    }
+}
+
+impl GuardedRouter<'_> {
+    /// Returns `true` if a copy has its own router in place of this one. One that is ignored leaves
+    /// its path to the copy, and a filter does not replace a guard.
+    fn has_version_in(&self, copy: ResolvedFile<'_, '_>, protocol: Protocol) -> bool {
+        if copy.owner(protocol.router, self.name) != Some(copy.source) {
+            return false;
+        }
+        let own = copy.protection_of(protocol, self.name);
+        if self.has_guard { own.has_guard() } else { own.restricts_access() }
+    }
+}
+
+impl Protections {
+    fn number(&mut self, protection: Protection) -> usize {
+        let names = protection.checks.iter().map(|check| check.name.clone()).collect();
+        let is_same =
+            |other: &Protection| other.includes(&protection) && protection.includes(other);
+        let last = self.last_by_names.entry(names).or_insert(self.all.len());
+        if !self.all.get(*last).is_some_and(is_same) {
+            *last = self.all.len();
+            self.all.push(protection);
+        }
+        *last
     }
 }
 
 /// A child router has the hostnames of its topmost parents.
-fn hostnames_of(lineage: &[Ancestor<'_>]) -> NamedHostnames {
+fn hostnames_of(lineage: &[Ancestor<'_>]) -> Vec<String> {
     let mut hostnames = NamedHostnames::default();
     for root in lineage.iter().filter(|it| it.parents.is_empty()) {
         hostnames.add(root.router.rule);
     }
-    hostnames
+    hostnames.into_patterns()
 }

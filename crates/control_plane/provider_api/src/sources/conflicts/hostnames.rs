@@ -49,19 +49,14 @@ impl NamedHostnames {
         self.print_without(&rule?)
     }
 
-    /// Returns the hostnames, unless a wildcard, a wider rule or a mistake may add others.
-    pub(super) fn as_exact(&self) -> Option<&HashSet<String>> {
-        (self.wildcards.is_empty() && !self.may_have_any()).then_some(&self.exact)
-    }
-
-    pub(super) fn may_overlap(&self, other: &Self) -> bool {
-        self.may_have_any()
-            || other.may_have_any()
-            || self.exact.iter().chain(&self.wildcards).any(|hostname| other.contains(hostname))
-    }
-
-    fn may_have_any(&self) -> bool {
-        self.has_all || self.has_lost_hostnames
+    /// Returns the hostnames and wildcards in order, or only `*` if a rule may have any hostname.
+    pub(super) fn into_patterns(self) -> Vec<String> {
+        if self.has_all || self.has_lost_hostnames {
+            return vec![ANY_HOSTNAME.to_owned()];
+        }
+        let mut patterns = Vec::from_iter(self.exact.into_iter().chain(self.wildcards));
+        patterns.sort_unstable();
+        patterns
     }
 
     fn contains(&self, hostname: &str) -> bool {
@@ -93,6 +88,12 @@ impl NamedHostnames {
             }
         }
     }
+}
+
+/// Returns the wildcards that cover a hostname: `*.b.c` and `*` for `a.b.c`.
+pub(super) fn enclosing_wildcards(hostname: &str) -> impl Iterator<Item = String> {
+    let parent = hostname.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+    parent.into_iter().chain([ANY_HOSTNAME.to_owned()])
 }
 
 /// Returns `true` if a rule can match a request with any hostname only because it is broken.
@@ -145,6 +146,7 @@ fn normalize(hostname: &str) -> String {
     hostname.trim_end_matches('.').to_lowercase()
 }
 
+const ANY_HOSTNAME: &str = "*";
 const HOST_MATCHERS: [&str; 3] = ["host", "hostheader", "hostsni"];
 
 #[cfg(test)]

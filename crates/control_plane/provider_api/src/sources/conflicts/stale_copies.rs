@@ -10,7 +10,7 @@ use config::decode_dynamic::ConfigObjectKind as Kind;
 use config::protection::Protection;
 
 use super::definitions::SharedName;
-use super::guarded_routers::{GuardedRouter, GuardedRouters};
+use super::guarded_routers::GuardedRouters;
 use super::lineage::{Ancestor, is_always_passed, lineage};
 use super::protocol::Protocol;
 use super::resolution::Resolution;
@@ -21,11 +21,6 @@ pub(super) struct StaleCopySearch<'r, 'a> {
     consulted: &'r RefCell<HashSet<(Kind, String)>>,
     /// By kind, once they were needed.
     guarded_routers: HashMap<Kind, GuardedRouters<'a>>,
-    /// The positions of an original's guarded routers that a copy has no version of. The key has the
-    /// files of both, and a destination.
-    unreplaced: HashMap<(Kind, [usize; 2], Option<Destination>), Vec<usize>>,
-    /// The positions of those that other files add to a router's site, by its file and name.
-    added_guards: HashMap<(Kind, usize, &'a str), BTreeSet<usize>>,
 }
 
 /// A router that must not serve.
@@ -40,13 +35,7 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         resolution: &'r Resolution<'a>,
         consulted: &'r RefCell<HashSet<(Kind, String)>>,
     ) -> Self {
-        Self {
-            resolution,
-            consulted,
-            guarded_routers: HashMap::new(),
-            unreplaced: HashMap::new(),
-            added_guards: HashMap::new(),
-        }
+        Self { resolution, consulted, guarded_routers: HashMap::new() }
     }
 
     /// Returns `true` if a new router in any file could change the results so far.
@@ -96,45 +85,25 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
     ) -> Option<(usize, &'a str)> {
         let (original, copy) = (self.file(original), self.file(copy));
         let own = lineage(copy, protocol, name);
-        let has_checks = |other: &Ancestor<'_>| {
-            other.protection.checks.iter().all(|check| {
+        let is_lacking = |protection: &Protection| {
+            protection.checks.iter().any(|check| {
                 let wanted = Protection { checks: vec![check.clone()] };
-                is_always_passed(&own, |it| it.protection.includes(&wanted))
+                !is_always_passed(&own, |it| it.protection.includes(&wanted))
             })
         };
         let has_limits = |other: &Ancestor<'_>| {
             is_always_passed(&own, |it| it.router.keeps_client_limits_of(&other.router))
         };
-        if !lineage(original, protocol, name).iter().all(|it| has_checks(it) && has_limits(it)) {
+        let namesake = lineage(original, protocol, name);
+        if namesake.iter().any(|it| is_lacking(&it.protection) || !has_limits(it)) {
             return Some((original.source, name));
         }
-        let kind = protocol.router;
-        let guarded = &*self
+        let bypassed = self
             .guarded_routers
-            .entry(kind)
-            .or_insert_with(|| GuardedRouters::find(original, protocol));
-        let is_unreplaced = |&it: &usize| !has_own_version(copy, protocol, &guarded.all[it]);
-        let is_bypassed = |&it: &usize| {
-            let other = &guarded.all[it];
-            other.may_reach(destinations) && !other.lineage.iter().all(has_checks)
-        };
-        let find_in_original = |destination: Option<Destination>| {
-            let key = (kind, [original.source, copy.source], destination.clone());
-            let unreplaced = self.unreplaced.entry(key).or_insert_with(|| {
-                let positions = guarded.in_file(original.source, destination);
-                positions.iter().copied().filter(is_unreplaced).collect()
-            });
-            unreplaced.iter().copied().find(is_bypassed)
-        };
-        let known = destinations.known.iter().cloned().map(Some);
-        let position = known.chain([None]).find_map(find_in_original).or_else(|| {
-            let added = self
-                .added_guards
-                .entry((kind, original.source, name))
-                .or_insert_with(|| guarded.beside(original, protocol, name));
-            added.iter().copied().find(|it| is_bypassed(it) && is_unreplaced(it))
-        })?;
-        Some((guarded.all[position].source, guarded.all[position].name))
+            .entry(protocol.router)
+            .or_insert_with(|| GuardedRouters::find(original, protocol))
+            .find_bypassed((original.source, &namesake), copy, destinations, is_lacking)?;
+        Some((bypassed.source, bypassed.name))
     }
 
     /// Returns what a router may have reached before a mistake hid it, so that no typo opens a copy.
@@ -162,18 +131,4 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
     fn file(&self, source: usize) -> ResolvedFile<'r, 'a> {
         ResolvedFile { resolution: self.resolution, consulted: self.consulted, source }
     }
-}
-
-/// Returns `true` if a copy has its own router in place of a guarded one. One that is ignored leaves
-/// its path to the copy, and a filter does not replace a guard.
-fn has_own_version(
-    copy: ResolvedFile<'_, '_>,
-    protocol: Protocol,
-    other: &GuardedRouter<'_>,
-) -> bool {
-    if copy.owner(protocol.router, other.name) != Some(copy.source) {
-        return false;
-    }
-    let own = copy.protection_of(protocol, other.name);
-    if other.has_guard() { own.has_guard() } else { own.restricts_access() }
 }

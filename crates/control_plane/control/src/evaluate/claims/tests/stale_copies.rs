@@ -93,14 +93,56 @@ fn guard_that_a_third_file_adds_to_the_site_closes_the_copy() {
         ),
         (admin.replace("Host(`new`) && ", ""), "http://app", "closed"),
         (admin.replace("`new`", "`*.unrelated`"), "http://app", "web~b"),
-        // The first file overrides this router, so its guard is not in force.
-        (GUARDED.replace("service: app", "service: own"), "http://app", "web~b"),
+        // An override may lock this router's path, and have no server.
+        (GUARDED.replace("service: app", "service: own"), "http://app", "closed"),
     ] {
         let mut cluster = Cluster::default();
         for (text, expected) in [("{}".to_owned(), "web~b"), (third(&router, url), expected)] {
             cluster.write_files(&[("a.yml", &first), ("b.yml", &copy), ("c.yml", &text)]);
             cluster.check("http://old/", expected);
         }
+    }
+}
+
+#[test]
+fn guard_of_a_third_file_counts_if_a_wildcard_covers_its_hostname() {
+    for (site, guarded, expected) in [
+        ("a.new", "*.new", "closed"),
+        ("*.new", "a.new", "closed"),
+        ("*.new", "*.new", "closed"),
+        ("*.new", "new", "web~b"),
+        ("a.new", "b.new", "web~b"),
+        ("*.new", "*.other", "web~b"),
+    ] {
+        let text = |router: &str| file(router, "http://app");
+        Cluster::default()
+            .write_files(&[
+                ("a.yml", &text(&PUBLIC.replace("old", site))),
+                ("b.yml", &text(PUBLIC)),
+                ("c.yml", &text(&ADMIN.replace("new", guarded))),
+            ])
+            .check("http://old/", expected);
+    }
+}
+
+#[test]
+fn each_copy_in_a_file_needs_the_checks_of_the_site() {
+    let filtered = ADMIN.replace("office", "abuse");
+    let router = |name: &str, host: &str, middlewares: &str| {
+        format!("{name}: {{rule: Host(`{host}`), middlewares: [{middlewares}], service: app}}")
+    };
+    let first = [router("one", "new1", ""), router("two", "new2", ""), filtered].join(", ");
+    for (one, two) in [("abuse", ""), ("", "abuse"), ("", "")] {
+        let copy = [router("one", "old1", one), router("two", "old2", two)].join(", ");
+        let expected =
+            |middlewares: &str, name| if middlewares.is_empty() { "closed" } else { name };
+        Cluster::default()
+            .write_files(&[
+                ("a.yml", &file(&first, "http://app")),
+                ("b.yml", &file(&copy, "http://app")),
+            ])
+            .check("http://old1/", expected(one, "one~b"))
+            .check("http://old2/", expected(two, "two~b"));
     }
 }
 
