@@ -271,7 +271,7 @@ impl Reader<'_> {
 /// Matches the requests for which a sample has this value.
 fn value_condition(text: &str, value: &str, conditions: &mut AclContext<'_>) -> Condition {
     let sample = SampleExpression::parse(text);
-    if text.contains(",lower") && value.contains(char::is_uppercase) {
+    if sample.letter_case().is_some_and(|case| value.contains(|letter| case.excludes(letter))) {
         return Condition::Never;
     }
     let (is_host, is_path) =

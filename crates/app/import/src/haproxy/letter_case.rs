@@ -1,5 +1,6 @@
 //! What patterns can still match after HAProxy's converters `lower` and `upper`.
 
+use regex::Regex;
 use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{Ast, RepetitionKind, RepetitionRange};
 
@@ -19,6 +20,36 @@ impl LetterCase {
             Self::Upper => letter.is_ascii_lowercase(),
             Self::Mixed => false,
         }
+    }
+
+    /// Returns `true` if a regex that ignores case matches in the original text exactly what it
+    /// matched in the converted one. `[A-Z]` does not after `lower`, but `[a-zA-Z]` does.
+    pub(super) fn fits_regex(self, pattern: &str) -> bool {
+        // This also admits syntax that only Go's parser knows, such as a literal brace.
+        !pattern.contains(|letter| self.excludes(letter))
+            || pattern.starts_with("(?i)")
+            || Parser::new().parse(pattern).is_ok_and(|regex| self.fits(&regex))
+    }
+
+    fn fits(self, regex: &Ast) -> bool {
+        match regex {
+            Ast::Literal(literal) => !self.excludes(literal.c),
+            Ast::ClassBracketed(_) => self.fits_class(&regex.to_string()),
+            Ast::Group(group) => self.fits(&group.ast),
+            Ast::Repetition(repetition) => self.fits(&repetition.ast),
+            Ast::Concat(parts) => parts.asts.iter().all(|it| self.fits(it)),
+            Ast::Alternation(alternatives) => alternatives.asts.iter().all(|it| self.fits(it)),
+            _ => true,
+        }
+    }
+
+    fn fits_class(self, class: &str) -> bool {
+        let (Ok(exact), Ok(caseless)) = (Regex::new(class), Regex::new(&format!("(?i){class}")))
+        else {
+            return false;
+        };
+        let letters = ('a'..='z').chain('A'..='Z').filter(|letter| !self.excludes(*letter));
+        letters.map(String::from).all(|it| exact.is_match(&it) == caseless.is_match(&it))
     }
 
     /// Returns a regex without the parts that need an excluded letter, or `None` if it needs one as

@@ -46,6 +46,12 @@ fn pattern_in_the_other_case_does_not_match_a_converted_sample() {
     check("use if { hdr(X-A),lower B }", Some("!PathPrefix(`/`)"));
     check("use if { path,lower -m reg ^/a[a-zA-Z] }", Some("PathRegexp(`(?i)^/a[a-zA-Z]`)"));
     check("use if { path,lower -m reg ^/(A|b) }", Some("PathRegexp(`(?i)^/(b)`)"));
+    check("use if { path,lower -m reg ^/[A-Z0-9a-z] }", Some("PathRegexp(`(?i)^/[A-Z0-9a-z]`)"));
+    check("use if { path,lower -m reg ^/[^/a-z] }", Some("PathRegexp(`(?i)^/[^/a-z]`)"));
+    check("use if { path,lower -m reg ^/a{b }", Some("PathRegexp(`(?i)^/a{b`)"));
+    check("use if { path,lower -m reg ^/[A-Z] }", None);
+    check("use if { path,lower -m reg ^/[^A-Z] }", None);
+    check("use if { path,lower -m reg (?s)^/A }", None);
     check("use if { path,lower -m reg ^/A+ }", Some("!PathPrefix(`/`)"));
     check("use if { path,lower -m reg (?i)^/A }", Some("PathRegexp(`(?i)(?i)^/A`)"));
     check("use if { path,lower,url_dec -m beg /A }", Some("PathRegexp(`(?i)^/A`)"));
