@@ -268,13 +268,19 @@ mod tests {
         });
         let last_key = || BasicCredentials { user: String::new(), password: b"c".to_vec() };
         fixture::block_on(async {
-            let mut verifying = std::pin::pin!(middleware.verify_on_pool(site, last_key()));
-            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-            let _ = verifying.as_mut().poll(&mut context);
-            let turn = hash_pool.wait_for_turn(other_site).await;
-            assert_eq!(middleware.keys.verify_fast(&last_key()), None);
-            drop(turn);
-            assert!(verifying.await.is_ok());
+            // The pool stays busy until both sites wait, or the hashes could finish before that.
+            let earlier_turn = hash_pool.wait_for_turn(other_site).await;
+            let (verdict, verdict_in_other_turn, ()) = tokio::join!(
+                biased;
+                middleware.verify_on_pool(site, last_key()),
+                async {
+                    let _turn = hash_pool.wait_for_turn(other_site).await;
+                    middleware.keys.verify_fast(&last_key())
+                },
+                async { drop(earlier_turn) },
+            );
+            assert_eq!(verdict_in_other_turn, None);
+            assert!(verdict.is_ok());
         });
         assert_eq!(middleware.keys.verify_fast(&last_key()), Some(true));
         check(&middleware, "b", None);
