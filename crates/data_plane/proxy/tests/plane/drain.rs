@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use exchange::{Exchange, Middleware, MiddlewareFlow, Preview, Stage, StageState};
 use proxy::EntryPointSettings;
+use testkit::wait::eventually;
 
 use crate::support::{Answering, End, LIMIT, Peer, Rig, Server, Setup, get, ok};
 
@@ -24,7 +25,7 @@ fn in_flight_request_finishes_with_connection_close() {
         let drained = scope.spawn(|| rig.drain(LIMIT));
         // The drain has reached the worker when it closes what is idle.
         assert_eq!(idle.end(), End::Closed);
-        assert!(TcpStream::connect(rig.address).is_err());
+        eventually("the listener is closed", || TcpStream::connect(rig.address).is_err());
         peer.send(ok("last"));
         let answer = client.answer();
         assert_eq!(answer.text(), "last");

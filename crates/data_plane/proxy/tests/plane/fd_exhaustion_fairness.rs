@@ -76,14 +76,22 @@ fn with_few_descriptors(server: SocketAddr) -> (Ended, SocketAddr) {
     (child, address.parse().expect("an address"))
 }
 
+/// Each client sends at once, because a silent one may be evicted while the others connect.
+fn connect_all(address: SocketAddr, count: u64, bytes: &str) -> Vec<Peer> {
+    let connect = |_| {
+        let mut client = Peer::connect(address);
+        client.send(bytes);
+        client
+    };
+    (0..count).map(connect).collect()
+}
+
 #[test]
 fn accepted_clients_have_fds_left_for_upstream_connections() {
     let server = Answering::with_paths();
     let (_child, address) = with_few_descriptors(server.address);
-    let mut clients: Vec<Peer> = (0..2 * DESCRIPTORS).map(|_| Peer::connect(address)).collect();
-    for client in &mut clients {
-        client.send(get("/waits-its-turn").replace("\r\n\r\n", "\r\nConnection: close\r\n\r\n"));
-    }
+    let request = get("/waits-its-turn").replace("\r\n\r\n", "\r\nConnection: close\r\n\r\n");
+    let mut clients = connect_all(address, 2 * DESCRIPTORS, &request);
     // Those that are not accepted yet are when others have left.
     for client in &mut clients {
         assert_eq!(client.answer().status, 200);
@@ -94,11 +102,9 @@ fn accepted_clients_have_fds_left_for_upstream_connections() {
 fn accept_pauses_on_fd_exhaustion_and_resumes() {
     let server = Server::start();
     let (child, address) = with_few_descriptors(server.address);
-    let mut clients: Vec<Peer> = (0..DESCRIPTORS + 20).map(|_| Peer::connect(address)).collect();
-    for client in &mut clients {
-        // The start of a second request keeps the connection from being evicted.
-        client.send(format!("{LOCAL}{}", &LOCAL[..1]));
-    }
+    // The start of a second request keeps the connection from being evicted.
+    let requests = format!("{LOCAL}{}", &LOCAL[..1]);
+    let mut clients = connect_all(address, DESCRIPTORS + 20, &requests);
     // Connections are accepted in the order they came; the last ones have to wait.
     let mut accepted = 0;
     while !clients[accepted].is_silent_for(Duration::from_millis(600)) {

@@ -294,6 +294,12 @@ fn incomplete_or_invalid_preface_closes_connection() {
     slow.rest();
     let mut false_one = rig.client_sending("PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n");
     false_one.rest();
+}
+
+#[test]
+fn preface_may_arrive_byte_by_byte() {
+    let server = Answering::with_paths();
+    let rig = Setup::new(server.address).start();
     let mut bytewise = rig.client();
     for byte in b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" {
         bytewise.send([*byte]);
