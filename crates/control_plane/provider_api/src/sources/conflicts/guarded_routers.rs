@@ -15,7 +15,7 @@ use super::resolved_files::{Destination, Destinations, ResolvedFile};
 pub(super) struct GuardedRouters<'a> {
     protocol: Protocol,
     protections: Protections,
-    /// The destination `None` lists the routers that have a hidden one.
+    /// The destination `None` lists the routers that have a hidden one, or none.
     listings: HashMap<Site, HashMap<Option<Destination>, Listing<'a>>>,
 }
 
@@ -89,10 +89,11 @@ impl<'a> GuardedRouters<'a> {
         }
         let checks = lineage.into_iter().flat_map(|it| it.protection.checks).collect();
         let protection = self.protections.number(Protection { checks });
+        let may_guard_any = destinations.is_incomplete || destinations.is_empty();
         for site in sites {
             let listings = self.listings.entry(site).or_default();
             let known = destinations.known.iter().cloned().map(Some);
-            for destination in known.chain(destinations.is_incomplete.then_some(None)) {
+            for destination in known.chain(may_guard_any.then_some(None)) {
                 let listing = listings.entry(destination).or_default();
                 listing.routers.entry(protection).or_default().push(router);
             }

@@ -29,6 +29,14 @@ pub(super) struct Destinations {
     pub(super) is_incomplete: bool,
 }
 
+impl Destinations {
+    /// Returns `true` for `noop@internal`. With access control, such a router blocks requests that
+    /// may otherwise have reached any server.
+    pub(super) fn is_empty(&self) -> bool {
+        self.known.is_empty()
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Destination {
     Server(String),

@@ -43,13 +43,14 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         !self.guarded_routers.is_empty()
     }
 
-    /// Compares each renamed router with the first one of its name that has the same server.
+    /// Compares each renamed router with the first one of its name that has the same server, and
+    /// with the first one that only blocks.
     pub(super) fn find(
         &mut self,
         protocol: Protocol,
         shared: &SharedName<'a>,
     ) -> Vec<StaleCopy<'a>> {
-        let (mut first_users, mut copies) = (HashMap::new(), Vec::new());
+        let (mut first_users, mut first_block, mut copies) = (HashMap::new(), None, Vec::new());
         for &source in &shared.sources {
             if source != shared.sources[0] && !self.resolution.is_renamed(source, shared) {
                 continue;
@@ -61,7 +62,13 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
                 continue;
             }
             let own = file.destinations(protocol, router.service);
+            if own.is_empty() {
+                let is_block = file.protection_of(protocol, shared.name).restricts_access();
+                first_block = first_block.or(is_block.then_some(source));
+                continue;
+            }
             let originals = own.known.iter().filter_map(|it| first_users.get(it).copied());
+            let originals = originals.chain(first_block);
             let bypassed = BTreeSet::from_iter(originals).into_iter().find_map(|original| {
                 self.find_bypassed(protocol, shared.name, (original, source), &own)
             });

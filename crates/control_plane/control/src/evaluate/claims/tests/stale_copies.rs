@@ -40,6 +40,22 @@ fn copy_without_the_access_control_of_the_same_servers_is_closed() {
 }
 
 #[test]
+fn block_without_a_server_closes_the_copy() {
+    let without_server = |router: &str| router.replace("service: app", "service: noop@internal");
+    let site = PUBLIC.replace("old", "new");
+    let (copy, path_block) = (file(PUBLIC, "http://app"), without_server(ADMIN));
+    let first = file(&format!("{site}, {path_block}"), "http://app");
+    check(&first, &copy, "closed");
+    check(&first, &file(PUBLIC, "http://other"), "web~b");
+    let own_block = path_block.replace("new", "old");
+    check(&first, &file(&format!("{PUBLIC}, {own_block}"), "http://app"), "web~b");
+    check(&file(&without_server(GUARDED), "http://other"), &copy, "closed");
+    // A router that only redirects blocks nothing.
+    let redirect = without_server(&site).replace("service:", "entryPoints: [office], service:");
+    check(&file(&redirect, "http://app"), &copy, "web~b");
+}
+
+#[test]
 fn finding_names_the_router_that_a_copy_would_bypass() {
     let cluster = check(&file(GUARDED, "http://app"), &file(PUBLIC, "http://app"), "closed");
     cluster.check("http://new/", "web");
