@@ -81,8 +81,7 @@ impl AclComparison {
         match self.method.as_str() {
             _ if self.ignores_case => {}
             "reg" => {
-                self.values = self.values.iter().filter_map(|it| case.prune_regex(it)).collect();
-                self.is_fully_parsed &= self.values.iter().all(|it| case.fits_regex(it));
+                self.values = self.values.iter().filter_map(|it| case.adapt_regex(it)).collect();
             }
             "" | "str" | "beg" | "end" | "sub" | "dir" | "dom" => {
                 self.values.retain(|value| !value.contains(|letter| case.excludes(letter)));

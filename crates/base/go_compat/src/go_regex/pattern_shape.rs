@@ -88,7 +88,8 @@ impl GoRegex {
         examples
     }
 
-    pub(super) fn hir(&self) -> Option<Hir> {
+    /// Returns the syntax tree, in which flags and named classes are resolved.
+    pub fn hir(&self) -> Option<Hir> {
         let mut parser = ParserBuilder::new().nest_limit(NESTING_LIMIT).build();
         parser.parse(self.engine().as_str()).ok()
     }
