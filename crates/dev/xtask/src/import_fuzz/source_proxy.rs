@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 use testkit::certificates::TestPki;
 
-use super::directive::{BlockStyle, Directive, write};
+use super::directive::{BlockStyle, Directive, indices_by_line, remove_directives, write};
 use super::{caddy, haproxy, nginx, routing};
 use crate::external_programs::find_on_path;
 use crate::random::Random;
@@ -78,6 +78,15 @@ impl SourceProxy {
             Self::Haproxy => BlockStyle::Sections,
             Self::Nginx | Self::Caddy => BlockStyle::Braces,
         }
+    }
+
+    /// Returns the number of the first line that the proxy's errors name.
+    fn error_line(self, errors: &str) -> Option<usize> {
+        let mark = format!("{}:", self.config_path());
+        let errors = errors.lines().filter(|it| !it.to_lowercase().contains("warn"));
+        errors
+            .filter_map(|it| it.split_once(&mark))
+            .find_map(|(_, rest)| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
     }
 
     /// Returns the errors of the proxy, or `None` if it accepts the configuration under `root`.
@@ -199,8 +208,28 @@ impl GeneratedConfig {
     /// Removes the sites that the proxy rejects, and returns their count too.
     pub(super) fn without_invalid_sites(&self, root: &Path) -> Result<(Self, usize)> {
         let valid = self.with_sites(self.valid_sites(root)?);
+        if valid.sites.is_empty()
+            && let Some(reduced) = self.without_rejected_global_directive(root)?
+        {
+            return reduced.without_invalid_sites(root);
+        }
         let refused = self.sites.len() - valid.sites.len();
         Ok((valid, refused))
+    }
+
+    /// Removes a global option that the installed Caddy is too old for, if its error names one.
+    fn without_rejected_global_directive(&self, root: &Path) -> Result<Option<Self>> {
+        if self.source_proxy != SourceProxy::Caddy {
+            return Ok(None);
+        }
+        self.with_sites(Vec::new()).write(root)?;
+        let errors = self.source_proxy.validate_config(root)?;
+        let line = errors.and_then(|errors| self.source_proxy.error_line(&errors));
+        let indices = indices_by_line(&self.global_directives, BlockStyle::Braces);
+        Ok(line.and_then(|line| indices.get(line.checked_sub(1)?)).map(|&index| Self {
+            global_directives: remove_directives(&self.global_directives, &[index]),
+            ..self.with_sites(self.sites.clone())
+        }))
     }
 
     /// Splits the sites at the line that an error names, or else in the middle, until the proxy
@@ -213,12 +242,7 @@ impl GeneratedConfig {
         if self.sites.len() <= 1 {
             return Ok(Vec::new());
         }
-        let mark = format!("{}:", self.source_proxy.config_path());
-        let errors = errors.lines().filter(|it| !it.to_lowercase().contains("warn"));
-        let line = errors.filter_map(|it| it.split_once(&mark)).find_map(|(_, rest)| {
-            rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<usize>().ok()
-        });
-        let (before, after) = match line
+        let (before, after) = match (self.source_proxy.error_line(&errors))
             .and_then(|line| self.site_start_lines().iter().rposition(|first| *first <= line))
         {
             Some(invalid) => (&self.sites[..invalid], &self.sites[invalid + 1..]),
