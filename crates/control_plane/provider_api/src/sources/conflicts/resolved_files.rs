@@ -31,7 +31,7 @@ pub(super) struct Destinations {
 
 impl Destinations {
     /// Returns `true` for `noop@internal`. With access control, such a router blocks requests that
-    /// may otherwise have reached any server.
+    /// would otherwise reach its site's servers.
     pub(super) fn is_empty(&self) -> bool {
         self.known.is_empty()
     }

@@ -21,6 +21,8 @@ pub(super) struct StaleCopySearch<'r, 'a> {
     consulted: &'r RefCell<HashSet<(Kind, String)>>,
     /// By kind, once they were needed.
     guarded_routers: HashMap<Kind, GuardedRouters<'a>>,
+    /// Those of all routers of one kind and file, once they were needed.
+    file_destinations: HashMap<(Kind, usize), HashSet<Destination>>,
 }
 
 /// A router that must not serve.
@@ -35,16 +37,21 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         resolution: &'r Resolution<'a>,
         consulted: &'r RefCell<HashSet<(Kind, String)>>,
     ) -> Self {
-        Self { resolution, consulted, guarded_routers: HashMap::new() }
+        Self {
+            resolution,
+            consulted,
+            guarded_routers: HashMap::new(),
+            file_destinations: HashMap::new(),
+        }
     }
 
     /// Returns `true` if a new router in any file could change the results so far.
     pub(super) fn has_read_all_routers(&self) -> bool {
-        !self.guarded_routers.is_empty()
+        !self.guarded_routers.is_empty() || !self.file_destinations.is_empty()
     }
 
-    /// Compares each renamed router with the first one of its name that has the same server, and
-    /// with the first one that only blocks.
+    /// Compares each renamed router with the first one of its name that has the same server. The
+    /// first one that only blocks stands for the servers of its file's routers.
     pub(super) fn find(
         &mut self,
         protocol: Protocol,
@@ -68,7 +75,8 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
                 continue;
             }
             let originals = own.known.iter().filter_map(|it| first_users.get(it).copied());
-            let originals = originals.chain(first_block);
+            let block = first_block.filter(|it| self.shares_destination(protocol, *it, &own));
+            let originals = originals.chain(block);
             let bypassed = BTreeSet::from_iter(originals).into_iter().find_map(|original| {
                 self.find_bypassed(protocol, shared.name, (original, source), &own)
             });
@@ -79,6 +87,24 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
             }
         }
         copies
+    }
+
+    /// Returns `true` if any router of the file `source` reaches one of `destinations`.
+    fn shares_destination(
+        &mut self,
+        protocol: Protocol,
+        source: usize,
+        destinations: &Destinations,
+    ) -> bool {
+        let file = self.file(source);
+        let of_file =
+            self.file_destinations.entry((protocol.router, source)).or_insert_with(|| {
+                let names = file.resolution.definitions.names(source, protocol.router).into_iter();
+                let services =
+                    HashSet::<_>::from_iter(names.map(|it| file.router(protocol, it).service));
+                services.into_iter().flat_map(|it| file.destinations(protocol, it).known).collect()
+            });
+        destinations.known.iter().any(|it| of_file.contains(it))
     }
 
     /// Returns a router whose access control the router `name` of `copy` lacks: its namesake in

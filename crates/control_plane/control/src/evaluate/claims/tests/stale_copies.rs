@@ -49,10 +49,21 @@ fn block_without_a_server_closes_the_copy() {
     check(&first, &file(PUBLIC, "http://other"), "web~b");
     let own_block = path_block.replace("new", "old");
     check(&first, &file(&format!("{PUBLIC}, {own_block}"), "http://app"), "web~b");
-    check(&file(&without_server(GUARDED), "http://other"), &copy, "closed");
+    // The namesake itself is the block.
+    let first = format!("{}, {}", without_server(GUARDED), site.replace("web", "rest"));
+    check(&file(&first, "http://app"), &copy, "closed");
+    check(&file(&first, "http://other"), &copy, "web~b");
     // A router that only redirects blocks nothing.
     let redirect = without_server(&site).replace("service:", "entryPoints: [office], service:");
-    check(&file(&redirect, "http://app"), &copy, "web~b");
+    let first = format!("{redirect}, {}", site.replace("web", "rest"));
+    check(&file(&first, "http://app"), &copy, "web~b");
+    let for_all_hostnames = path_block.replace("Host(`new`) && ", "");
+    for (block, expected) in [(&path_block, "closed"), (&for_all_hostnames, "web~b")] {
+        let (first, third) = (file(&site, "http://app"), file(block, "http://other"));
+        Cluster::default()
+            .write_files(&[("a.yml", &first), ("b.yml", &copy), ("c.yml", &third)])
+            .check("http://old/", expected);
+    }
 }
 
 #[test]
