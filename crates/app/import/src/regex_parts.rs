@@ -1,5 +1,14 @@
 //! Splits the text of a regex into alternatives and atoms.
 
+use go_compat::go_regex::GoRegex;
+use regex_syntax::hir::Look;
+
+/// Returns `true` if a valid regex contains an end anchor.
+pub(crate) fn has_end_anchor(expression: &str) -> bool {
+    let tree = GoRegex::new(expression).ok().and_then(|regex| regex.hir());
+    tree.is_some_and(|tree| tree.properties().look_set().contains(Look::End))
+}
+
 /// Returns `true` if a regex contains a start anchor.
 pub(crate) fn has_start_anchor(expression: &str) -> bool {
     expression.replace("[^", "").contains('^') || expression.contains(r"\A")

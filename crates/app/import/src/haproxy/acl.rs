@@ -19,7 +19,7 @@ use crate::haproxy::parse::Line;
 use crate::haproxy::rate_limits::RateTest;
 use crate::haproxy::sample::{SampleExpression, measures_load};
 use crate::invalid_utf8::has_invalid_bytes;
-use crate::regex_parts::{has_start_anchor, split_alternatives};
+use crate::regex_parts::{has_end_anchor, has_start_anchor, split_alternatives};
 use crate::source_files::SourceFiles;
 
 /// The context for translating conditions: a section's ACLs and the listen address.
@@ -339,7 +339,7 @@ impl<'a> AclContext<'a> {
                     let end = rest.strip_suffix('$').filter(|it| !it.ends_with('\\'));
                     let (inner, end) = end.map_or((rest, ""), |inner| (inner, r"\s*([;,]|$)"));
                     let value = format!("{flags}{start}{inner}{end}");
-                    (!has_start_anchor(inner))
+                    (!has_start_anchor(inner) && !has_end_anchor(inner))
                         .then(|| cookie_condition(&sample.argument, &format!("(?:{value})")))
                 });
                 all.collect::<Option<Vec<_>>>().map(Condition::any)

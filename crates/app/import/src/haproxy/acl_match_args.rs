@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::condition::{Condition, escape_regex};
 use crate::haproxy::environment::UNSET_PATTERN;
-use crate::haproxy::letter_case::LetterCase;
+use crate::haproxy::letter_case::{AdaptedRegex, LetterCase};
 use crate::invalid_utf8::has_invalid_bytes;
 use crate::source_files::SourceFiles;
 
@@ -81,7 +81,13 @@ impl AclComparison {
         match self.method.as_str() {
             _ if self.ignores_case => {}
             "reg" => {
-                self.values = self.values.iter().filter_map(|it| case.adapt_regex(it)).collect();
+                for pattern in std::mem::take(&mut self.values) {
+                    match case.adapt_regex(&pattern) {
+                        AdaptedRegex::Exact(adapted) => self.values.push(adapted),
+                        AdaptedRegex::Never => {}
+                        AdaptedRegex::Unsupported => self.is_fully_parsed = false,
+                    }
+                }
             }
             "" | "str" | "beg" | "end" | "sub" | "dir" | "dom" => {
                 self.values.retain(|value| !value.contains(|letter| case.excludes(letter)));

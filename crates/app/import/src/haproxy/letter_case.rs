@@ -1,9 +1,9 @@
 //! What patterns can still match after HAProxy's converters `lower` and `upper`.
 
 use go_compat::go_regex::GoRegex;
-use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look, Repetition};
-
-use crate::condition::escape_regex;
+use regex_syntax::ast::parse::Parser;
+use regex_syntax::ast::{Ast, Flag, Flags, RepetitionKind, RepetitionRange};
+use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 /// The case of a converted text. Both converters change only ASCII letters.
 #[derive(Clone, Copy)]
@@ -12,6 +12,15 @@ pub(super) enum LetterCase {
     Upper,
     /// The text was decoded afterwards, so an escape can yield any letter.
     Mixed,
+}
+
+/// What becomes of a regex behind a converter.
+#[derive(Debug)]
+pub(super) enum AdaptedRegex {
+    Exact(String),
+    /// It needs an excluded letter.
+    Never,
+    Unsupported,
 }
 
 impl LetterCase {
@@ -24,111 +33,159 @@ impl LetterCase {
     }
 
     /// Returns a regex that, ignoring case, matches in the original text what `pattern` matches in
-    /// the converted one. Returns `None` if that is nothing. An invalid regex stays as it is.
-    pub(super) fn adapt_regex(self, pattern: &str) -> Option<String> {
-        let parse = |pattern: &str| GoRegex::new(pattern).ok()?.hir();
-        let (Self::Lower | Self::Upper, Some(exact), Some(caseless)) =
-            (self, parse(pattern), parse(&format!("(?i){pattern}")))
-        else {
-            return Some(pattern.to_owned());
+    /// the converted one. All other parts keep their spelling, because later steps read it.
+    pub(super) fn adapt_regex(self, pattern: &str) -> AdaptedRegex {
+        let Ok(mut regex) = Parser::new().parse(pattern) else {
+            // Go knows more syntax, such as a literal brace.
+            return match pattern.contains(|letter| self.excludes(letter)) {
+                true => AdaptedRegex::Unsupported,
+                false => AdaptedRegex::Exact(pattern.to_owned()),
+            };
         };
-        let adapted = self.write(&exact)?;
-        let may_clear_flags = pattern.contains("(?") && pattern.contains('-');
-        let fits_as_written = !may_clear_flags && self.write(&caseless).as_ref() == Some(&adapted);
-        Some(if fits_as_written { pattern.to_owned() } else { adapted })
-    }
-
-    /// Writes a regex in Go's syntax, without the excluded letters. Returns `None` if it needs one.
-    fn write(self, regex: &Hir) -> Option<String> {
-        match regex.kind() {
-            HirKind::Empty => Some(String::new()),
-            HirKind::Literal(literal) => (String::from_utf8_lossy(&literal.0).chars())
-                .map(|it| (!self.excludes(it)).then(|| write_character(it)))
-                .collect(),
-            HirKind::Class(Class::Unicode(class)) => self.write_class(class),
-            HirKind::Class(Class::Bytes(class)) => self.write_class(&class.to_unicode_class()?),
-            HirKind::Look(look) => Some(write_assertion(*look).to_owned()),
-            HirKind::Capture(group) => Some(format!("({})", self.write(&group.sub)?)),
-            HirKind::Repetition(repetition) => self.write_repetition(repetition),
-            HirKind::Concat(parts) => (parts.iter())
-                .map(|part| match part.kind() {
-                    HirKind::Alternation(_) => Some(format!("(?:{})", self.write(part)?)),
-                    _ => self.write(part),
-                })
-                .collect(),
-            HirKind::Alternation(alternatives) => {
-                let possible = Vec::from_iter(alternatives.iter().filter_map(|it| self.write(it)));
-                (!possible.is_empty()).then(|| possible.join("|"))
-            }
+        let mut pruning = Pruning { case: self, ignores_case: false, is_supported: true };
+        let can_match = matches!(self, Self::Mixed) || pruning.prune(&mut regex);
+        match (pruning.is_supported, can_match) {
+            (false, _) => AdaptedRegex::Unsupported,
+            (true, false) => AdaptedRegex::Never,
+            (true, true) => AdaptedRegex::Exact(regex.to_string()),
         }
     }
 
-    fn write_repetition(self, Repetition { min, max, sub, .. }: &Repetition) -> Option<String> {
-        let Some(repeated) = self.write(sub) else { return (*min == 0).then(String::new) };
-        let quantifier = match (min, max) {
-            (0, Some(1)) => "?".to_owned(),
-            (0, None) => "*".to_owned(),
-            (1, None) => "+".to_owned(),
-            (min, None) => format!("{{{min},}}"),
-            (min, Some(max)) => format!("{{{min},{max}}}"),
+    fn adapt_class(self, class: &str) -> AdaptedRegex {
+        let members = |class: &str| match GoRegex::new(class).ok()?.hir()?.into_kind() {
+            HirKind::Class(Class::Unicode(members)) => Some(members),
+            HirKind::Literal(only) => Some(class_of(std::str::from_utf8(&only.0).ok()?.chars())),
+            _ => None,
         };
-        let is_atom = matches!(sub.kind(), HirKind::Class(_) | HirKind::Capture(_))
-            || repeated.chars().count() == 1;
-        Some(if is_atom { repeated + &quantifier } else { format!("(?:{repeated}){quantifier}") })
+        let [exact, caseless] =
+            [class, &format!("(?i){class}")].map(|it| members(it).map(|it| self.write_class(it)));
+        match exact {
+            None => AdaptedRegex::Unsupported,
+            Some(None) => AdaptedRegex::Never,
+            _ if exact == caseless => AdaptedRegex::Exact(class.to_owned()),
+            Some(Some(adapted)) => AdaptedRegex::Exact(adapted),
+        }
     }
 
     /// Lists what a class has, or for one such as `[^/]` what it lacks. Ignoring case then gives each
     /// excluded letter the verdict of the letter that it is converted to.
-    fn write_class(self, class: &ClassUnicode) -> Option<String> {
+    fn write_class(self, mut class: ClassUnicode) -> Option<String> {
         let is_negated = class.ranges().last()?.end() == char::MAX;
-        let mut listed = class.clone();
         if is_negated {
-            listed.negate();
+            class.negate();
         }
-        let excluded = ('A'..='z').filter(|it| self.excludes(*it)).chain(FOLDED_TO_ASCII);
-        listed.difference(&ClassUnicode::new(excluded.map(|it| ClassUnicodeRange::new(it, it))));
-        let members: String = listed.iter().map(write_range).collect();
-        match (is_negated, listed.ranges()) {
-            (false, []) => None,
-            (false, [only]) if only.len() == 1 => Some(write_character(only.start())),
-            (false, _) => Some(format!("[{members}]")),
-            (true, []) => Some("(?s:.)".to_owned()),
-            (true, [only]) if *only == ClassUnicodeRange::new('\n', '\n') => Some(".".to_owned()),
-            (true, _) => Some(format!("[^{members}]")),
+        let excluded = ('A'..='z').filter(|letter| self.excludes(*letter));
+        class.difference(&class_of(excluded.chain(FOLDED_TO_ASCII)));
+        let members: String = class.iter().map(write_range).collect();
+        match (is_negated, members.is_empty()) {
+            (false, true) => None,
+            (false, false) => Some(format!("[{members}]")),
+            (true, true) => Some("(?s:.)".to_owned()),
+            (true, false) => Some(format!("[^{members}]")),
         }
     }
+}
+
+/// Removes the parts of a regex that need an excluded letter.
+struct Pruning {
+    case: LetterCase,
+    /// Whether the flag `i` applies to the next part.
+    ignores_case: bool,
+    is_supported: bool,
+}
+
+impl Pruning {
+    /// Returns `false` if nothing is left that could match.
+    fn prune(&mut self, regex: &mut Ast) -> bool {
+        match regex {
+            Ast::Flags(setting) => {
+                self.apply(&setting.flags);
+                true
+            }
+            Ast::Literal(literal) => self.ignores_case || !self.case.excludes(literal.c),
+            Ast::ClassBracketed(_) | Ast::ClassUnicode(_) if !self.ignores_case => {
+                self.prune_class(regex)
+            }
+            Ast::Group(group) => {
+                let ignores_case_outside = self.ignores_case;
+                group.flags().into_iter().for_each(|flags| self.apply(flags));
+                let can_match = self.prune(&mut group.ast);
+                self.ignores_case = ignores_case_outside;
+                can_match
+            }
+            Ast::Concat(parts) => {
+                // Each part is read, because its flags also apply to later alternatives.
+                let count = parts.asts.len();
+                parts.asts.retain_mut(|part| self.prune(part));
+                parts.asts.len() == count
+            }
+            Ast::Alternation(alternatives) => {
+                alternatives.asts.retain_mut(|alternative| self.prune(alternative));
+                !alternatives.asts.is_empty()
+            }
+            Ast::Repetition(repetition) => {
+                if self.prune(&mut repetition.ast) {
+                    return true;
+                }
+                let is_optional = allows_none(&repetition.op.kind);
+                *regex = Ast::empty(repetition.span);
+                is_optional
+            }
+            _ => true,
+        }
+    }
+
+    fn prune_class(&mut self, class: &mut Ast) -> bool {
+        let adapted = match self.case.adapt_class(&class.to_string()) {
+            AdaptedRegex::Never => return false,
+            AdaptedRegex::Exact(adapted) => Parser::new().parse(&adapted).ok(),
+            AdaptedRegex::Unsupported => None,
+        };
+        match adapted {
+            Some(adapted) => *class = adapted,
+            None => self.is_supported = false,
+        }
+        true
+    }
+
+    fn apply(&mut self, flags: &Flags) {
+        match flags.flag_state(Flag::CaseInsensitive) {
+            Some(true) => self.ignores_case = true,
+            // The result must ignore case throughout.
+            Some(false) => self.is_supported = false,
+            None => {}
+        }
+    }
+}
+
+fn allows_none(kind: &RepetitionKind) -> bool {
+    use RepetitionRange::{AtLeast, Bounded, Exactly};
+    matches!(
+        kind,
+        RepetitionKind::ZeroOrOne
+            | RepetitionKind::ZeroOrMore
+            | RepetitionKind::Range(Exactly(0) | AtLeast(0) | Bounded(0, _))
+    )
+}
+
+fn class_of(members: impl Iterator<Item = char>) -> ClassUnicode {
+    ClassUnicode::new(members.map(|member| ClassUnicodeRange::new(member, member)))
 }
 
 /// The long s and the Kelvin sign, which Go takes for `s` and `k` when it ignores case.
 const FOLDED_TO_ASCII: [char; 2] = ['\u{17f}', '\u{212a}'];
 
 fn write_range(range: &ClassUnicodeRange) -> String {
-    let write = |member| if member == '-' { r"\-".to_owned() } else { write_character(member) };
+    let write = |member: char| match member.is_control() {
+        true => format!(r"\x{:02x}", u32::from(member)),
+        false => regex::escape(&member.to_string()),
+    };
     let members = range.start()..=range.end();
     // `encoded_patterns` must see a `%`.
     if range.len() < 3 || (members.contains(&'%') && range.end().is_ascii()) {
         return members.map(write).collect();
     }
     format!("{}-{}", write(range.start()), write(range.end()))
-}
-
-fn write_character(character: char) -> String {
-    match character.is_control() {
-        true => format!(r"\x{:02x}", u32::from(character)),
-        false => escape_regex(&character.to_string()),
-    }
-}
-
-fn write_assertion(look: Look) -> &'static str {
-    match look {
-        Look::Start => "^",
-        Look::End => "$",
-        Look::StartLF => "(?m:^)",
-        Look::EndLF => "(?m:$)",
-        Look::WordAscii => r"\b",
-        // Go has no other assertion.
-        _ => r"\B",
-    }
 }
 
 #[cfg(test)]
@@ -140,8 +197,8 @@ mod tests {
     use super::*;
 
     fn pattern() -> impl Strategy<Value = String> {
-        let atoms = r"a k A K . - \b \B ^ $ \w \S \x41 \QA.\E (?i:K) (?-i:a) (?s:.) [a-k] [A-K1] [^k]
-            [^A-Z] [^a-zA] [[:upper:]] [^[:lower:]] [#-/] [-1\]] \p{Lu}";
+        let atoms = r"a k A K . - \b \B ^ $ \w \S \x41 (?i:K) (?:a(?i)K) (?s:.) [a-k] [A-K1] [^k]
+            [^A-Z] [^a-zA] [[:upper:]] [^[:lower:]] [#-A] [^\WA-Z] [-A\]] \p{Lu}";
         let atom = select(Vec::from_iter(atoms.split_whitespace())).prop_map(str::to_owned);
         let regex = atom.prop_recursive(3, 12, 3, |inner| {
             let quantifier = select(["?", "*", "+", "{2}", "{2,}", "{0,2}"].as_slice());
@@ -155,6 +212,15 @@ mod tests {
         (start, regex, r"\$?").prop_map(|(start, regex, end)| format!("{start}{regex}{end}"))
     }
 
+    #[test]
+    fn regex_that_needs_no_change_keeps_its_spelling() {
+        for pattern in ["^java$|^jakarta$", "^/(?:wp-admin|x)/[ -~]+", r"[[:print:]]\d[^/]", "a{b"]
+        {
+            let adapted = LetterCase::Lower.adapt_regex(pattern);
+            assert!(matches!(&adapted, AdaptedRegex::Exact(it) if it == pattern), "{adapted:?}");
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
@@ -165,8 +231,12 @@ mod tests {
         ) {
             let compile = |pattern: &str| GoRegex::new(pattern).expect(pattern);
             let original = compile(&pattern);
-            let [lower, upper] = [LetterCase::Lower, LetterCase::Upper]
-                .map(|case| case.adapt_regex(&pattern).map(|it| compile(&format!("(?i){it}"))));
+            let adapt = |case: LetterCase| match case.adapt_regex(&pattern) {
+                AdaptedRegex::Exact(adapted) => Some(compile(&format!("(?i){adapted}"))),
+                AdaptedRegex::Never => None,
+                AdaptedRegex::Unsupported => panic!("{pattern} is not supported"),
+            };
+            let (lower, upper) = (adapt(LetterCase::Lower), adapt(LetterCase::Upper));
             for text in &texts {
                 for (adapted, converted) in
                     [(&lower, text.to_ascii_lowercase()), (&upper, text.to_ascii_uppercase())]

@@ -53,7 +53,8 @@ fn pattern_in_the_other_case_does_not_match_a_converted_sample() {
     check("use if { path,lower -m reg ^/[0-9A-F]+$ }", Some("PathRegexp(`(?i)^/[0-9]+$`)"));
     check("use if { path,lower -m reg ^/(a|[A-Z]{3}) }", Some("PathRegexp(`(?i)^/(a)`)"));
     check("use if { path,lower -m reg ^/(?i:Admin) }", Some("PathRegexp(`(?i)^/(?i:Admin)`)"));
-    check("use if { path,lower -m reg (?-i)^/a.b }", Some("PathRegexp(`(?i)^/a.b`)"));
+    check("use if { path,lower -m reg (?-i)^/a }", None);
+    check("use if { cook(a) -m reg ^(b$|c$) }", None);
     check("use if { path,lower -m reg ^/[^A-Z] }", Some("PathRegexp(`(?i)^/(?s:.)`)"));
     check("use if { path,lower -m reg (?s)^/A }", Some("!PathPrefix(`/`)"));
     check("use if { path,lower -m reg ^/A+ }", Some("!PathPrefix(`/`)"));
