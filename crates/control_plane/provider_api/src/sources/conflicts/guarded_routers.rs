@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use config::protection::Protection;
 
-use super::hostnames::{ANY_HOSTNAME, NamedHostnames, enclosing_wildcards};
+use super::hostnames::{NamedHostnames, enclosing_wildcards};
 use super::lineage::{Ancestor, lineage};
 use super::protocol::Protocol;
 use super::resolved_files::{Destination, Destinations, ResolvedFile};
@@ -83,9 +83,10 @@ impl<'a> GuardedRouters<'a> {
         let router = GuardedRouter { source: file.source, name, has_guard };
         let destinations = file.destinations(self.protocol, lineage[0].router.service);
         let mut sites = vec![Site::File(file.source)];
-        let mut hostnames = hostnames_of(&lineage);
-        // A block for all hostnames has the copy's too, and nothing ties it to another file's site.
-        hostnames.retain(|it| !destinations.is_empty() || it != ANY_HOSTNAME);
+        // A block that ignores the hostname applies to the copy too, and belongs to no other file.
+        let may_test_host = |it: &Ancestor<'_>| it.router.rule.to_lowercase().contains("host");
+        let is_shared_block = destinations.is_empty() && !lineage.iter().any(may_test_host);
+        let hostnames = if is_shared_block { Vec::new() } else { hostnames_of(&lineage) };
         for hostname in hostnames {
             sites.extend(enclosing_wildcards(&hostname).map(Site::Below));
             sites.push(Site::Hostname(hostname));

@@ -146,7 +146,7 @@ fn normalize(hostname: &str) -> String {
     hostname.trim_end_matches('.').to_lowercase()
 }
 
-pub(super) const ANY_HOSTNAME: &str = "*";
+const ANY_HOSTNAME: &str = "*";
 const HOST_MATCHERS: [&str; 3] = ["host", "hostheader", "hostsni"];
 
 #[cfg(test)]

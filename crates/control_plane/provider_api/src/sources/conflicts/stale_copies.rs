@@ -50,14 +50,14 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         !self.guarded_routers.is_empty() || !self.file_destinations.is_empty()
     }
 
-    /// Compares each renamed router with the first one of its name that has the same server. The
-    /// first one that only blocks stands for the servers of its file's routers.
+    /// Compares each renamed router with the first one of its name that has the same server. One
+    /// that only blocks stands for the servers of its file's routers.
     pub(super) fn find(
         &mut self,
         protocol: Protocol,
         shared: &SharedName<'a>,
     ) -> Vec<StaleCopy<'a>> {
-        let (mut first_users, mut first_block, mut copies) = (HashMap::new(), None, Vec::new());
+        let (mut first_users, mut copies) = (HashMap::new(), Vec::new());
         for &source in &shared.sources {
             if source != shared.sources[0] && !self.resolution.is_renamed(source, shared) {
                 continue;
@@ -70,13 +70,14 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
             }
             let own = file.destinations(protocol, router.service);
             if own.is_empty() {
-                let is_block = file.protection_of(protocol, shared.name).restricts_access();
-                first_block = first_block.or(is_block.then_some(source));
+                if file.protection_of(protocol, shared.name).restricts_access() {
+                    for destination in self.destinations_of_file(protocol, source) {
+                        first_users.entry(destination.clone()).or_insert(source);
+                    }
+                }
                 continue;
             }
             let originals = own.known.iter().filter_map(|it| first_users.get(it).copied());
-            let block = first_block.filter(|it| self.shares_destination(protocol, *it, &own));
-            let originals = originals.chain(block);
             let bypassed = BTreeSet::from_iter(originals).into_iter().find_map(|original| {
                 self.find_bypassed(protocol, shared.name, (original, source), &own)
             });
@@ -89,22 +90,14 @@ impl<'r, 'a> StaleCopySearch<'r, 'a> {
         copies
     }
 
-    /// Returns `true` if any router of the file `source` reaches one of `destinations`.
-    fn shares_destination(
-        &mut self,
-        protocol: Protocol,
-        source: usize,
-        destinations: &Destinations,
-    ) -> bool {
+    fn destinations_of_file(&mut self, protocol: Protocol, source: usize) -> &HashSet<Destination> {
         let file = self.file(source);
-        let of_file =
-            self.file_destinations.entry((protocol.router, source)).or_insert_with(|| {
-                let names = file.resolution.definitions.names(source, protocol.router).into_iter();
-                let services =
-                    HashSet::<_>::from_iter(names.map(|it| file.router(protocol, it).service));
-                services.into_iter().flat_map(|it| file.destinations(protocol, it).known).collect()
-            });
-        destinations.known.iter().any(|it| of_file.contains(it))
+        self.file_destinations.entry((protocol.router, source)).or_insert_with(|| {
+            let names = file.resolution.definitions.names(source, protocol.router).into_iter();
+            let services =
+                HashSet::<_>::from_iter(names.map(|it| file.router(protocol, it).service));
+            services.into_iter().flat_map(|it| file.destinations(protocol, it).known).collect()
+        })
     }
 
     /// Returns a router whose access control the router `name` of `copy` lacks: its namesake in

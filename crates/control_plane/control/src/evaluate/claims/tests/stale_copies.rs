@@ -53,12 +53,23 @@ fn block_without_a_server_closes_the_copy() {
     let first = format!("{}, {}", without_server(GUARDED), site.replace("web", "rest"));
     check(&file(&first, "http://app"), &copy, "closed");
     check(&file(&first, "http://other"), &copy, "web~b");
+    let unrelated = file(&first.replace("new", "shop").replace("rest", "shop"), "http://other");
+    Cluster::default()
+        .write_files(&[
+            ("0.yml", &unrelated),
+            ("a.yml", &file(&first, "http://app")),
+            ("b.yml", &copy),
+        ])
+        .check("http://old/", "closed");
     // A router that only redirects blocks nothing.
     let redirect = without_server(&site).replace("service:", "entryPoints: [office], service:");
     let first = format!("{redirect}, {}", site.replace("web", "rest"));
     check(&file(&first, "http://app"), &copy, "web~b");
     let for_all_hostnames = path_block.replace("Host(`new`) && ", "");
-    for (block, expected) in [(&path_block, "closed"), (&for_all_hostnames, "web~b")] {
+    let by_regex = path_block.replace("Host(`new`)", "HostRegexp(`^new$`)");
+    for (block, expected) in
+        [(&path_block, "closed"), (&by_regex, "closed"), (&for_all_hostnames, "web~b")]
+    {
         let (first, third) = (file(&site, "http://app"), file(block, "http://other"));
         Cluster::default()
             .write_files(&[("a.yml", &first), ("b.yml", &copy), ("c.yml", &third)])
