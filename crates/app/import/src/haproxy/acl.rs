@@ -14,6 +14,7 @@ use crate::haproxy::acl_patterns::{
 use crate::haproxy::bind::BindAddress;
 use crate::haproxy::client_address::SrcAddress;
 use crate::haproxy::legacy_filters::filter_condition;
+use crate::haproxy::letter_case::LetterCase;
 use crate::haproxy::map_files::MapLookup;
 use crate::haproxy::parse::Line;
 use crate::haproxy::rate_limits::RateTest;
@@ -228,7 +229,11 @@ impl<'a> AclContext<'a> {
             }
             sample.name = name.to_owned();
         }
-        if let Some(case) = sample.letter_case().filter(|_| map.is_none()) {
+        let letter_case = sample.letter_case().filter(|_| map.is_none());
+        // Rules cannot tell `P` from `%50`, which keeps its case if it is decoded last.
+        let depends_on_spelling =
+            matches!(letter_case, Some(LetterCase::Mixed)) && !test.ignores_case;
+        if let Some(case) = letter_case {
             test.apply_case_conversion(case);
         }
         let is_of_request = || {
@@ -250,10 +255,15 @@ impl<'a> AclContext<'a> {
             None if sample.only_normalizes() => self.translate_comparison(&sample, &test),
             None => None,
         };
+        let condition = condition.map(|it| match depends_on_spelling {
+            true => it.and(&Condition::Unknown(UnknownCondition::Other)),
+            false => it,
+        });
         if !condition.as_ref().is_some_and(Condition::is_translatable) {
             // A condition that is partly known fails closed only for encoded requests.
             let case = match (&condition, sample.name.as_str()) {
                 (None, _) => "",
+                _ if depends_on_spelling => " without -i",
                 _ if sample.is_decoded() => " for paths with %2F or another reserved escape",
                 (_, "url_param") => " with this pattern for values with % or +",
                 (_, "path" | "pathq" | "url" | "base") => " with these escapes",

@@ -59,7 +59,8 @@ fn pattern_in_the_other_case_does_not_match_a_converted_sample() {
     check("use if { path,lower -m reg (?s)^/A }", Some("!PathPrefix(`/`)"));
     check("use if { path,lower -m reg ^/A+ }", Some("!PathPrefix(`/`)"));
     check("use if { path,lower -m reg (?i)^/A }", Some("PathRegexp(`(?i)(?i)^/A`)"));
-    check("use if { path,lower,url_dec -m beg /A }", Some("PathRegexp(`(?i)^/A`)"));
+    check("use if { path,lower,url_dec -m beg /A }", None);
+    check("use if { path,lower,url_dec -i -m beg /A }", Some("PathRegexp(`(?i)^/A`)"));
 }
 
 #[test]
