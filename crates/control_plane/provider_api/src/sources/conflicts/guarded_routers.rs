@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use config::protection::Protection;
 
-use super::hostnames::{NamedHostnames, enclosing_wildcards};
+use super::hostnames::{NamedHostnames, enclosing_wildcards, ignores_hostname};
 use super::lineage::{Ancestor, lineage};
 use super::protocol::Protocol;
 use super::resolved_files::{Destination, Destinations, ResolvedFile};
@@ -84,8 +84,8 @@ impl<'a> GuardedRouters<'a> {
         let destinations = file.destinations(self.protocol, lineage[0].router.service);
         let mut sites = vec![Site::File(file.source)];
         // A block that ignores the hostname applies to the copy too, and belongs to no other file.
-        let may_test_host = |it: &Ancestor<'_>| it.router.rule.to_lowercase().contains("host");
-        let is_shared_block = destinations.is_empty() && !lineage.iter().any(may_test_host);
+        let is_shared_block =
+            destinations.is_empty() && lineage.iter().all(|it| ignores_hostname(it.router.rule));
         let hostnames = if is_shared_block { Vec::new() } else { hostnames_of(&lineage) };
         for hostname in hostnames {
             sites.extend(enclosing_wildcards(&hostname).map(Site::Below));

@@ -111,6 +111,12 @@ pub(super) fn names_hostnames(text: &str) -> bool {
     ParsedRule::parse(text).is_some_and(|rule| limiting_hostnames(&rule).is_some())
 }
 
+/// Returns `true` if a valid rule has no matcher for hostnames, not even one with a regex.
+pub(super) fn ignores_hostname(text: &str) -> bool {
+    let tests_hostname = |matcher: &RuleMatcher| matcher.name.starts_with("host");
+    ParsedRule::parse(text).is_some_and(|rule| !rule.matchers().into_iter().any(tests_hostname))
+}
+
 /// Returns the hostnames of which every matching request has one, or `None` if it may have any.
 fn limiting_hostnames(rule: &ParsedRule) -> Option<Vec<String>> {
     match rule {
