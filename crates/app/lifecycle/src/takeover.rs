@@ -43,6 +43,7 @@ impl InheritedState {
             providers: names.split_terminator(',').map(str::to_owned).collect(),
             last_good_dir: std::env::var_os(LAST_GOOD_DIR_ENV).map(PathBuf::from),
             state_channel,
+            has_handover_failed: false,
         });
         Some(Self { sockets, supervisor_channel, predecessor })
     }
@@ -86,8 +87,9 @@ pub struct Predecessor {
     pub providers: Vec<String>,
     /// Where it stored its last known good versions, if any is active.
     last_good_dir: Option<PathBuf>,
-    /// `None` if its release hands over no state.
+    /// `None` once the state has been requested, or if its release is unsupported.
     state_channel: Option<StateChannel>,
+    has_handover_failed: bool,
 }
 
 impl Predecessor {
@@ -113,7 +115,9 @@ impl Predecessor {
     /// Returns its runtime state, or an empty one. Must be the last slow step before accepting.
     pub async fn request_state(&mut self) -> Handover {
         let Some(channel) = self.state_channel.take() else { return Handover::default() };
-        channel.request().await.unwrap_or_default()
+        let handover = channel.request().await;
+        self.has_handover_failed = handover.is_none();
+        handover.unwrap_or_default()
     }
 
     /// Fails unless this process serves the routers and certificates that it serves.
@@ -124,13 +128,17 @@ impl Predecessor {
     ) -> anyhow::Result<()> {
         let inventory = handover.section::<ServedInventory>(INVENTORY_SECTION);
         let (summary, mut losses) = match &inventory {
-            Some(served) => (
+            Some(served) if served.is_from_supported_release() => (
                 "the new process cannot serve what the old one serves",
                 served.describe_losses(current),
             ),
-            None => (
+            None if self.has_handover_failed => (
                 "the old process cannot tell what it serves, and the new one cannot build everything",
                 ServedInventory::describe_possible_losses(current, &self.providers),
+            ),
+            _ => bail!(
+                "the old process is older than version 0.3.0, and routes could lose their access \
+                 control; upgrade to 0.3.0 first"
             ),
         };
         if losses.len() > LISTED_LOST_OBJECTS_MAX {

@@ -28,8 +28,6 @@ pub enum Cause {
     Loading,
     /// A conflict or a deployment has discarded access control that an edit had added.
     LostAccessControl,
-    /// A Gateway API route has a backend that its namespace may not reference.
-    DeniedBackend,
     /// The certificate for these domains has expired, or its order failed.
     Certificate {
         domains: Vec<String>,

@@ -3,8 +3,6 @@
 //! An object that the successor lacks was either removed by the operator, or is in a source that
 //! failed to load. Only the second is a loss.
 
-mod new_denials;
-mod order_changes;
 #[cfg(test)]
 mod tests;
 
@@ -21,7 +19,7 @@ use routing::provider_of;
 use serde::{Deserialize, Serialize};
 use tls::DiagnosticSubject;
 
-use crate::aggregate::{Claimant, DEFAULT_TLS_NAME, ObjectId};
+use crate::aggregate::{DEFAULT_TLS_NAME, ObjectId};
 use crate::router_summary::{ROUTER_KINDS, RouterSummary};
 use crate::{ControlPlaneState, empty_allowlists};
 
@@ -37,19 +35,30 @@ pub struct ServedInventory {
     issuers: BTreeSet<Arc<str>>,
     /// The `certFile` of each certificate that fails to load, and has no last known good version.
     invalid: BTreeSet<String>,
-    /// Whether every broken router keeps its requests. Version 0.2 passes most of them to a wider one.
-    #[serde(default)]
+    #[serde(flatten)]
+    access_rules: AccessRules,
+}
+
+/// The rules by which a process decides access. Every supported release applies all of them.
+///
+/// Version 0.3.0 refuses a rollback if a missing one would change access to any route.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct AccessRules {
+    /// Every broken router keeps its requests.
     closes_broken_routers: bool,
-    /// Always `true`. Without it, version 0.2.0 refuses to take over in a rollback if a flag such
-    /// as `--api=false` overrides a section.
-    #[serde(default)]
-    obeys_switches: bool,
-    /// Whether guards play no part in its order of routes. Earlier releases favored guarded routers.
-    #[serde(default)]
+    /// Guards play no part in the order of routes.
     orders_by_namespace: bool,
-    /// Whether it runs a filter without `enabled`, and denies unverified email addresses.
-    #[serde(default)]
+    /// A filter runs without `enabled`, and unverified email addresses are denied.
     applies_written_guards: bool,
+}
+
+impl AccessRules {
+    const ALL: Self = Self {
+        closes_broken_routers: true,
+        orders_by_namespace: true,
+        applies_written_guards: true,
+    };
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -95,11 +104,14 @@ impl ServedInventory {
             hostnames: certificate_hostnames(state),
             issuers,
             invalid,
-            closes_broken_routers: true,
-            obeys_switches: true,
-            orders_by_namespace: true,
-            applies_written_guards: true,
+            access_rules: AccessRules::ALL,
         }
+    }
+
+    /// Returns `false` if the process decides access by other rules. A router that both processes
+    /// serve may then lose a guard, which [`Self::describe_losses`] cannot see.
+    pub fn is_from_supported_release(&self) -> bool {
+        self.access_rules == AccessRules::ALL
     }
 
     /// Describes each router and certificate that `next` fails to serve, with the cause.
@@ -107,16 +119,6 @@ impl ServedInventory {
         let lists = ROUTER_KINDS.into_iter().zip([&self.http, &self.tcp, &self.udp]);
         let mut losses: Vec<_> =
             lists.flat_map(|(kind, served)| describe_lost_routers(kind, served, next)).collect();
-        if !self.closes_broken_routers {
-            losses.extend(self.describe_hidden_routers(next));
-        }
-        if !self.orders_by_namespace {
-            losses.extend(order_changes::describe_losses(next));
-            losses.extend(order_changes::describe_weaker_duplicates(next));
-        }
-        if !self.applies_written_guards {
-            losses.extend(new_denials::describe_losses(next));
-        }
         let kept = certificate_hostnames(next);
         if let Some(hostname) = self.hostnames.difference(&kept).next()
             && let Some(cause) = self.certificate_failure(next)
@@ -126,8 +128,8 @@ impl ServedInventory {
         losses
     }
 
-    /// Describes what may be lost if the previous process has no inventory: each router that fails
-    /// to build, and each certificate and source of its `providers` that fails to load.
+    /// Describes what may be lost if the handover has failed: each router that fails to build, and
+    /// each certificate and source of the previous process's `providers` that fails to load.
     pub fn describe_possible_losses(next: &ControlPlaneState, providers: &[String]) -> Vec<String> {
         let broken =
             RouterSummary::iter_all(&next.runtime).filter(|it| it.status == ObjectStatus::Disabled);
@@ -137,8 +139,6 @@ impl ServedInventory {
             let failures = load_failures(update).filter(|it| !uses_last_good(update, it));
             losses.extend(failures.map(|it| format!("provider {:?}: {it}", update.provider)));
         }
-        losses.extend(order_changes::describe_losses(next));
-        losses.extend(new_denials::describe_losses(next));
         losses.extend(invalid_certificates(next).map(|(_, cause)| format!("certificate: {cause}")));
         losses
     }
@@ -151,38 +151,6 @@ impl ServedInventory {
                 .iter()
                 .any(|it| evaluated.closed_routers.contains(&ObjectId::new(kind, &it.written)))
         })
-    }
-
-    /// Describes the broken routers and texts that would now keep requests from a served router.
-    fn describe_hidden_routers(&self, next: &ControlPlaneState) -> Vec<String> {
-        let Some(evaluated) = &next.evaluated.0 else { return Vec::new() };
-        let routers = self.http.iter().chain(&self.tcp).chain(&self.udp);
-        let served: BTreeSet<&str> = routers.map(|router| router.written.as_str()).collect();
-        let claimants: BTreeSet<&Claimant> = evaluated.merged().claims.values().collect();
-        let narrower_guards = evaluated.closed_narrower_guards();
-        let mut losses = Vec::new();
-        for (claimant, hidden) in &evaluated.closed_routes.0 {
-            let Some(hidden) = hidden.as_deref().filter(|it| served.contains(it)) else { continue };
-            let subject = match claimant {
-                // A served router is reported as lost, and a guarded one is closed already. But
-                // as a narrower guard, it got no request.
-                Claimant::Router(id)
-                    if !claimants.contains(claimant)
-                        && (served.contains(id.name.as_str())
-                            || evaluated.was_always_closed(id)
-                                && !narrower_guards.contains(id)) =>
-                {
-                    continue;
-                }
-                Claimant::Router(id) => id.to_string(),
-                Claimant::Text(place) => format!("a router in {place}"),
-            };
-            losses.push(format!(
-                "{subject} is broken, and would now close requests that router {hidden:?} serves; \
-                 correct or remove it"
-            ));
-        }
-        losses
     }
 
     fn certificate_failure(&self, next: &ControlPlaneState) -> Option<String> {

@@ -44,7 +44,7 @@ pub(super) async fn take_over(
         Ok(()) => tracing::debug!("imported the runtime state of the previous process"),
         Err(error) => tracing::warn!(%error, "failed to import the runtime state"),
     }
-    // Releases without that section run `onReady` at startup.
+    // After a failed handover, assume that the old process has run `onReady`.
     Ok(was_ready.unwrap_or(true))
 }
 

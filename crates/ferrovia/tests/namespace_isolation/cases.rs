@@ -351,7 +351,7 @@ fn a_host_below_a_wildcard_gets_a_finding_if_priorities_decide_its_access() {
 
     let guarded_wildcard = Site { guard: Some(Guard::AllowList), ..wildcard };
     let found = findings(&[guarded_wildcard, guarded_host, chosen_path]);
-    assert_eq!(found, [""; 0], "that priority has always won");
+    assert_eq!(found, [""; 0], "that priority precedes the whole circle");
     let found =
         findings(&[guarded_wildcard, guarded_host, Site { priority: Some(50), ..public_path }]);
     assert!(found.iter().any(|it| it.contains("skips this router's access")), "{found:?}");

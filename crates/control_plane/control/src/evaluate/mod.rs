@@ -35,7 +35,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use config::decode_dynamic::ConfigObjectKind;
 use config::protection::ProtectionModel;
 use config::static_config::StaticConfiguration;
 use config::{Diagnostic, Severity};
@@ -325,30 +324,6 @@ impl EvaluatedConfig {
     /// Returns when this configuration must be evaluated again, because a grace period ends.
     pub(crate) fn expires_at(&self) -> Option<Instant> {
         self.grace_deadlines.values().min().copied()
-    }
-
-    /// Returns `true` if version 0.2 closes this broken router too.
-    pub(crate) fn was_always_closed(&self, id: &ObjectId) -> bool {
-        let Some(router) = self.merged.router(id) else { return true };
-        let has_lost_priority = router.priority == config::dynamic::Router::PRIORITY_MAX;
-        let was_closed = match self.merged.unparsable.contains(id) {
-            // Other providers dropped an invalid route, unless it was guarded.
-            true => {
-                routing::provider_of(&id.name) == "file"
-                    || router.middlewares.iter().any(|it| it != MergedConfig::UNREADABLE_GUARD)
-            }
-            // Version 0.2 did not count an address in the rule as access control.
-            false => self.closed_routers.contains(id) && !router.limits_client_addresses(),
-        };
-        was_closed && !has_lost_priority
-    }
-
-    /// Returns the closed routers that get requests of a site which precedes them. Version 0.2 left
-    /// those requests to the site.
-    pub(crate) fn closed_narrower_guards(&self) -> BTreeSet<ObjectId> {
-        let takeovers = claims::find_closed_takeovers(&self.compiled.snapshot);
-        let names = takeovers.keys().map(|name| self.merged.configured_name(name));
-        names.map(|name| ObjectId::new(ConfigObjectKind::Router, name)).collect()
     }
 
     /// Returns the objects that failed to build.

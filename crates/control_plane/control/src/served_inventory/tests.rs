@@ -1,7 +1,5 @@
-use provider_api::{ConfigFragment, SourceSet, UnmergedProviderConfig};
-
 use super::*;
-use crate::testing::{built_in_services, decode_config, parse_static_config, provider_update};
+use crate::testing::{built_in_services, parse_static_config, provider_update};
 use crate::{ExportableEvaluation, evaluate};
 
 /// Each router gets a copy per entry point, and the one for `guarded` needs the middleware `m`.
@@ -21,11 +19,7 @@ udp:
 ";
 
 fn state(text: &str) -> ControlPlaneState {
-    state_of(provider_update("kubernetes", text))
-}
-
-fn state_of(update: MergedProviderConfig) -> ControlPlaneState {
-    let updates = [update];
+    let updates = [provider_update("kubernetes", text)];
     let evaluated = evaluate(&parse_static_config(SETTINGS), &updates, &built_in_services());
     ControlPlaneState {
         runtime: Arc::clone(&evaluated.runtime),
@@ -94,102 +88,17 @@ fn inventory_in_first_format_decodes() {
 }
 
 #[test]
-fn guard_that_only_the_earlier_order_applies_is_reported_lost() {
-    let circle = |wildcard_guards: &str| {
-        let text = format!(
-            "http:
-  routers:
-    wildcard: {{rule: 'Host(`*.test`)', priority: 30, service: app, middlewares: [{wildcard_guards}]}}
-    rival: {{rule: 'Host(`a.test`)', priority: 20, service: app}}
-    exact: {{rule: 'Host(`a.test`)', priority: 10, service: app, middlewares: [login]}}
-  services: {{app: {{answer: {{status: 200}}}}}}
-  middlewares: {{m: {{compress: {{}}}}, login: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}"
-        );
-        let mut update = provider_update("kubernetes", &text);
-        for (name, rank) in [("wildcard", 2), ("exact", u8::MAX)] {
-            let router = update.configuration.http.routers.get_mut(name).expect("a router");
-            Arc::make_mut(router).host_rank = rank;
-        }
-        let next = state_of(update);
-        let mut earlier = ServedInventory::new(&next);
-        assert_eq!(earlier.describe_losses(&next), [""; 0]);
-        earlier.orders_by_namespace = false;
-        earlier.describe_losses(&next)
+fn inventory_is_supported_only_if_it_names_every_access_rule() {
+    let is_supported = |json: serde_json::Value| {
+        let inventory: ServedInventory = serde_json::from_value(json).expect("an inventory");
+        inventory.is_from_supported_release()
     };
-    assert!(matches!(&circle("login")[..], [loss] if loss.contains("a.test/ skips")));
-    assert_eq!(circle(""), [""; 0]);
-}
-
-/// Returns what an upgrade from version 0.2 loses, if each file has these routers.
-fn losses_from_0_2(routers_by_file: &[&str]) -> Vec<String> {
-    let sources = routers_by_file.iter().enumerate().map(|(number, routers)| {
-        let name = format!("{number}.yml");
-        let text = format!(
-            "http:
-  routers: {{{routers}}}
-  services:
-    app: {{loadBalancer: {{servers: [{{url: 'http://app{number}'}}]}}}}
-    console: {{middlewares: [gone], loadBalancer: {{servers: [{{url: 'http://console'}}]}}}}
-  middlewares: {{login: {{ipAllowList: {{sourceRange: [10.0.0.0/8]}}}}}}"
-        );
-        ConfigFragment { name: name.as_str().into(), content: Ok(decode_config(&text, &name)) }
-    });
-    let delivery = UnmergedProviderConfig { sources: sources.collect(), ..Default::default() };
-    let next = state_of(SourceSet::default().merge("file".into(), delivery));
-    let current = ServedInventory::new(&next);
-    ServedInventory { closes_broken_routers: false, orders_by_namespace: false, ..current }
-        .describe_losses(&next)
-}
-
-const SITE: &str = "entryPoints: [web], rule: Host(`a`), service: app";
-
-#[test]
-fn second_router_of_a_name_is_reported_if_it_lacks_a_guard_of_the_first() {
-    let first = format!("site: {{{SITE}, middlewares: [login]}}");
-    let backup = |middlewares: &str| {
-        format!(
-            "site: {{entryPoints: [web], rule: Host(`old`), service: app, middlewares: [{middlewares}]}}"
-        )
-    };
-    let losses = losses_from_0_2(&[&first, &backup("")]);
-    assert!(matches!(&losses[..], [loss] if loss.contains("site~1@file")), "{losses:?}");
-    assert_eq!(losses_from_0_2(&[&first, &backup("login")]), [""; 0]);
-}
-
-#[test]
-fn router_of_an_absent_container_is_reported_unless_a_twin_takes_its_requests() {
-    for condition in ["Path(`/beta`)", "!ClientIP(`10.0.0.0/8`)"] {
-        let common = format!("entryPoints: [web], rule: 'Host(`a`) && {condition}'");
-        let routers =
-            format!("site: {{{SITE}}}, absent: {{{common}, priority: 100, service: gone@docker}}");
-        let losses = losses_from_0_2(&[&routers]);
-        assert!(matches!(&losses[..], [loss] if loss.contains("absent@file")), "{losses:?}");
-        let with_twin = format!("{routers}, twin: {{{common}, priority: 99, service: app}}");
-        assert_eq!(losses_from_0_2(&[&with_twin]), [""; 0], "{condition}");
+    let written = serde_json::to_value(ServedInventory::new(&state(GOOD))).expect("JSON");
+    assert!(is_supported(written.clone()));
+    for rule in ["closes_broken_routers", "orders_by_namespace", "applies_written_guards"] {
+        let mut without = written.clone();
+        let removed = without.as_object_mut().and_then(|fields| fields.remove(rule));
+        assert_eq!(removed, Some(true.into()), "{rule}");
+        assert!(!is_supported(without), "{rule}");
     }
-}
-
-#[test]
-fn broken_router_is_reported_if_it_wins_only_as_the_narrower_guard() {
-    let losses = |site_rule: &str, leftover: &str| {
-        losses_from_0_2(&[&format!(
-            "site: {{entryPoints: [web], rule: '{site_rule}', service: app}}, \
-             old: {{entryPoints: [web], {leftover}}}"
-        )])
-    };
-    let long = "Host(`a`) || Host(`www.a`) || Host(`an-alias.example.org`)";
-    for mistake in ["middlewares: [gone], service: app", "middlewares: [login], service: gone"] {
-        let on_path = format!("rule: 'Host(`a`) && PathPrefix(`/x`)', {mistake}");
-        for leftover in [&format!("rule: Host(`a`), {mistake}"), &on_path] {
-            let found = losses(long, leftover);
-            let names_both = |loss: &str| loss.contains("old@file") && loss.contains("site@file");
-            assert!(matches!(&found[..], [loss] if names_both(loss)), "{leftover}: {found:?}");
-        }
-        // Version 0.2 closed this path too.
-        assert_eq!(losses("Host(`a`)", &on_path), [""; 0], "{mistake}");
-    }
-    assert_eq!(losses(long, "rule: Host(`a`), service: gone"), [""; 0]);
-    // The missing middleware is on the service.
-    let found = losses(long, "rule: 'Host(`a`) && PathPrefix(`/x`)', service: console");
-    assert!(matches!(&found[..], [loss] if loss.contains("site@file")), "{found:?}");
 }

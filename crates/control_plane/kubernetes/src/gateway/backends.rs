@@ -1,8 +1,8 @@
 //! Resolves the `backendRefs` of routes.
 
+use config::Diagnostic;
 use config::dynamic::ServersTransport;
 use config::labels::Labels;
-use config::{Cause, Diagnostic};
 use serde::Deserialize;
 
 use super::GatewayTranslator;
@@ -190,10 +190,10 @@ fn resolve_named_service(
     let Err(denial) = policy.check_target(view, route, (Kind::TraefikService, &to.name)) else {
         return Ok(to.name.clone());
     };
-    // The router stays, so only this finding tells a binary upgrade what it would lose.
+    // The router stays, so only this finding tells the operator which requests fail.
     let message = format!("requests for the backend {} fail", to.name);
     let finding = Diagnostic::warning("invalid-router", message).with_hint(denial.hint);
-    view.warn(finding.with_location(Some(route.location(""))).caused_by(Cause::DeniedBackend));
+    view.warn(finding.with_location(Some(route.location(""))));
     refuse(denial.message)
 }
 

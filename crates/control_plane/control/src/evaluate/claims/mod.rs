@@ -32,7 +32,7 @@ use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
 use routing::{RoutingSnapshot, split_name};
 
 pub(super) use self::rolled_back::NewestRouters;
-pub(crate) use self::takeovers::find_closed_takeovers;
+use self::takeovers::find_closed_takeovers;
 use self::written_router::WrittenRouter;
 use crate::aggregate::{Claimant, MergedConfig, ObjectId, StaticInputs};
 use crate::broken_text::{Alternative, scan_rule};

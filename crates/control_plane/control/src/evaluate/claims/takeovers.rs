@@ -9,7 +9,7 @@ use routing::index::{Takeover, TakeoverCause};
 use crate::evaluate::lint::all_indexes;
 
 /// Maps the name of each such route to that of the route which the order has chosen.
-pub(crate) fn find_closed_takeovers(snapshot: &RoutingSnapshot) -> BTreeMap<Arc<str>, Arc<str>> {
+pub(super) fn find_closed_takeovers(snapshot: &RoutingSnapshot) -> BTreeMap<Arc<str>, Arc<str>> {
     // The result must not change between reloads.
     let entry_points: BTreeMap<_, _> = snapshot.entry_points.iter().collect();
     let mut takeovers = BTreeMap::new();

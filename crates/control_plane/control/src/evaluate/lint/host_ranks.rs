@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use config::static_config::StaticConfiguration;
 use routing::RouterIndex;
-use routing::index::{Circle, IndexedRouter, RankConflict};
+use routing::index::{IndexedRouter, RankConflict};
 
 use super::routers::all_indexes;
 use super::{Linter, is_user_defined, router_id};
@@ -12,11 +12,9 @@ use crate::evaluate::EvaluatedConfig;
 use crate::guards::{Guard, GuardLookup};
 
 /// A request that skips the guard of a router which may be expected to take it.
-pub(crate) struct SkippedGuard<'a> {
-    pub(crate) router: &'a str,
-    pub(crate) message: String,
-    /// Whether version 0.2, whose order favored guarded routers, gave the request to that router.
-    pub(crate) was_applied_before: bool,
+struct SkippedGuard<'a> {
+    router: &'a str,
+    message: String,
 }
 
 impl Linter<'_> {
@@ -32,10 +30,7 @@ impl Linter<'_> {
 
 impl EvaluatedConfig {
     /// Returns at most one for each router that wins, because it can do so on thousands of hosts.
-    pub(crate) fn find_skipped_guards(
-        &self,
-        settings: &StaticConfiguration,
-    ) -> Vec<SkippedGuard<'_>> {
+    fn find_skipped_guards(&self, settings: &StaticConfiguration) -> Vec<SkippedGuard<'_>> {
         let lookup = GuardLookup::new(self, settings);
         let settings_of = |router: &IndexedRouter| {
             self.merged.configuration.http.routers.get(&*router.route.name)
@@ -55,49 +50,27 @@ impl EvaluatedConfig {
             if !is_open || !is_user_defined(&winner.route.name) {
                 continue;
             }
-            let kept = guards(winner);
-            let earlier = earlier_winner(circle, |router| !guards(router).is_empty());
-            let was_applied_before = guards(earlier).iter().any(|guard| !guard.is_among(&kept));
+            let (kept, expected) = (guards(winner), guards(circle.specific));
+            if expected.iter().all(|guard| guard.is_among(&kept)) {
+                continue;
+            }
             // The priority of a router with an API's order is not the operator's choice.
             let is_chosen =
                 winner.host_rank() == 0 && settings_of(winner).is_some_and(|it| it.priority != 0);
-            let is_surprise = kept.is_empty() && !is_chosen && !guards(circle.specific).is_empty();
-            if !was_applied_before && !is_surprise {
+            // A chosen priority or a guard of its own shows that the winner is meant to serve. But
+            // not if its priority is below a guarded router's, which then seems to cover it.
+            let is_intended = (is_chosen || !kept.is_empty()) && guards(circle.wide).is_empty();
+            if is_intended {
                 continue;
             }
-            let loser = if was_applied_before { earlier } else { circle.specific };
-            let [router, winner] =
-                [loser, winner].map(|router| self.merged.configured_name(&router.route.name));
+            let [router, winner] = [circle.specific, winner]
+                .map(|router| self.merged.configured_name(&router.route.name));
             let message = format!(
                 "{}{} skips this router's access control: router {winner:?} takes it, and lacks that",
                 example.host, example.path
             );
-            if by_winner.get(winner).is_none_or(|known| !known.was_applied_before) {
-                by_winner.insert(winner, SkippedGuard { router, message, was_applied_before });
-            }
+            by_winner.entry(winner).or_insert(SkippedGuard { router, message });
         }
         by_winner.into_values().collect()
-    }
-}
-
-/// Returns the router of a circle that version 0.2 chose.
-fn earlier_winner<'a>(
-    Circle { wide, rival, specific }: Circle<'a>,
-    is_guarded: impl Fn(&IndexedRouter) -> bool,
-) -> &'a IndexedRouter {
-    let is_one_namespace = wide.namespace() == specific.namespace();
-    if wide.host_rank() == specific.host_rank() {
-        // A neighbor's path lifted a route above public rivals only.
-        return match (is_one_namespace || !is_guarded(rival), is_guarded(wide)) {
-            (true, _) => specific,
-            (false, true) => wide,
-            (false, false) => rival,
-        };
-    }
-    // A guarded wildcard lent its priority to the exact host, unless that skipped a guard.
-    match (is_guarded(wide), is_guarded(rival)) {
-        (false, _) => rival,
-        (true, true) if !is_one_namespace || !is_guarded(specific) => wide,
-        (true, _) => specific,
     }
 }
