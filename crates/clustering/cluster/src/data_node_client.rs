@@ -165,12 +165,6 @@ pub(crate) async fn run(cluster: Cluster, tls: Arc<ClientConfig>) {
             let (mut passed, mut useful) = (Vec::new(), Instant::now());
             loop {
                 let reply = send_report(&cluster, &quick, std::mem::take(&mut passed)).await?;
-                let Some(head) = reply.head else {
-                    // It offers only whole configurations.
-                    cluster.unsupported_peers.log(&address);
-                    tokio::time::sleep(REPORT_INTERVAL).await;
-                    return Ok(());
-                };
                 failures = 0;
                 overrides.send_replace(reply.overrides_version);
                 if std::mem::take(&mut is_alone) {
@@ -182,7 +176,7 @@ pub(crate) async fn run(cluster: Cluster, tls: Arc<ClientConfig>) {
                 }
                 let pause =
                     if reply.has_queued_usage_reports { Duration::ZERO } else { REPORT_INTERVAL };
-                if handle_announcement(&cluster.data_node_client, head, &offered) {
+                if handle_announcement(&cluster.data_node_client, reply.head, &offered) {
                     useful = Instant::now();
                 }
                 if useful.elapsed() > FAILOVER_TIMEOUT && seeds.addresses().len() > 1 {
@@ -247,7 +241,7 @@ pub(crate) async fn report_now(cluster: &Cluster) {
 /// The result of a report.
 struct ReportOutcome {
     /// See [`ControlNodeReply::head`].
-    head: Option<String>,
+    head: String,
     /// The version of the control node's server overrides.
     overrides_version: u64,
     /// Whether the control node has more counts queued.
@@ -284,7 +278,6 @@ async fn send_report(
         nodes,
         nodes_version,
         store_digest,
-        ..
     } = reply.json()?;
     data_node.store_digest.send_replace(store_digest);
     cluster.rate_limit_sync.apply_peer_usage(&counts, "");

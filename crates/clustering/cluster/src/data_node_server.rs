@@ -12,13 +12,11 @@ use replication::{Record, Scope};
 use serde::{Deserialize, Serialize};
 
 use crate::config_status::ConfigStatus;
-use crate::membership::{NodeHello, NodeInfo, NodeStatus, PROTOCOL_VERSION};
+use crate::membership::{NodeHello, NodeInfo, NodeStatus};
 use crate::peer_message::RelayedReport;
 use crate::rate_limit_usage::RateLimitUsageReport;
 use crate::revisions::{head, transfer};
-use crate::{
-    Cluster, content_version, data_node_overrides, drain_key, peer_transport, unsupported_peers,
-};
+use crate::{Cluster, content_version, data_node_overrides, drain_key, peer_transport};
 
 /// The periodic status report of a data node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,8 +33,7 @@ pub(crate) struct DataNodeReport {
     /// The latest format that the node reads.
     #[serde(default)]
     pub(crate) format: u32,
-    /// `false` asks for whole configurations, which this release does not serve.
-    #[serde(default)]
+    /// Control nodes reject a report unless it is `true`: they serve only revisions.
     pub(crate) follows_revisions: bool,
     #[serde(default)]
     pub(crate) status: ConfigStatus,
@@ -49,12 +46,8 @@ pub(crate) struct DataNodeReport {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ControlNodeReply {
-    /// The name of the revision to serve, or empty. `None` from a node without revisions.
-    #[serde(default)]
-    pub(crate) head: Option<String>,
-    /// Always empty. Data nodes of 0.2 reject a reply without it.
-    #[serde(default)]
-    pub(crate) configuration: String,
+    /// The name of the revision to serve, or empty.
+    pub(crate) head: String,
     /// The version of the server overrides.
     #[serde(default)]
     pub(crate) overrides: u64,
@@ -67,9 +60,6 @@ pub(crate) struct ControlNodeReply {
     pub(crate) nodes: Option<Arc<[NodeInfo]>>,
     #[serde(default)]
     pub(crate) nodes_version: Option<String>,
-    /// See [`NodeHello::protocol`].
-    #[serde(default)]
-    pub(crate) protocol: u32,
     /// The digest of the records that data nodes replicate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) store_digest: Option<u64>,
@@ -246,14 +236,11 @@ pub(crate) async fn handle_request(
     }
     match (method, path) {
         (&Method::POST, REPORT_PATH) => match serde_json::from_slice::<DataNodeReport>(&body) {
-            Ok(report) if !report.follows_revisions => {
-                cluster.unsupported_peers.refuse(&report.hello.name)
-            }
-            Ok(report) => {
+            Ok(report) if report.follows_revisions => {
                 let reply = handle_report(cluster, report).await;
                 (StatusCode::OK, serde_json::to_vec(&reply).unwrap_or_default().into())
             }
-            Err(_) => (StatusCode::BAD_REQUEST, Bytes::new()),
+            _ => (StatusCode::BAD_REQUEST, Bytes::new()),
         },
         (&Method::POST, peer_transport::PATH) => {
             peer_transport::handle_sync_request(cluster, &body, Scope::DataNodes).await
@@ -274,9 +261,6 @@ pub(crate) async fn handle_request(
         }
         (&Method::GET, path) if path.starts_with(CERTIFICATES_PATH) => {
             cluster.rpc.handle_certificate_request(&path[CERTIFICATES_PATH.len()..]).await
-        }
-        (&Method::GET, path) if unsupported_peers::is_removed_path(path) => {
-            unsupported_peers::refusal()
         }
         _ => (StatusCode::NOT_FOUND, Bytes::new()),
     }
@@ -319,14 +303,12 @@ async fn handle_report(cluster: &Cluster, report: DataNodeReport) -> ControlNode
     }
     let list = node_list(cluster);
     ControlNodeReply {
-        head: Some(head),
-        configuration: String::new(),
+        head,
         overrides: cluster.override_source.version(),
         counts: cluster.rate_limit_sync.dequeue_batch(name),
         drain: cluster.replicated_store.get(&key).filter(|_| has_own_name),
         nodes: (report.nodes_version.as_ref() != Some(&list.version)).then_some(list.nodes),
         nodes_version: Some(list.version),
-        protocol: PROTOCOL_VERSION,
         store_digest: Some(cluster.replicated_store.digest(Scope::DataNodes)),
     }
 }

@@ -115,11 +115,6 @@ async fn send_heartbeats(cluster: Cluster, address: String, client: OutboundHttp
         let result = send(&cluster, &client, &message).await;
         membership.set_secret_mismatch(&address, result.as_ref().is_err_and(is_secret_mismatch));
         match result {
-            Ok(PeerMessage { hello, .. }) if !hello.keeps_own_record() => {
-                cluster.unsupported_peers.log(&hello.name);
-                batches.clear();
-                membership.mark_probed(&address);
-            }
             Ok(PeerMessage { hello, .. }) => {
                 let is_own = hello.id == message.hello.id;
                 let has_started = membership.record_heartbeat(&address, hello);
@@ -163,8 +158,9 @@ pub(crate) async fn handle_heartbeat(cluster: &Cluster, body: &[u8]) -> (StatusC
     let Ok(message) = serde_json::from_slice::<PeerMessage>(body) else {
         return (StatusCode::BAD_REQUEST, Bytes::new());
     };
-    if !message.hello.keeps_own_record() {
-        return cluster.unsupported_peers.refuse(&message.hello.name);
+    // A node without a member ID could not be removed from the cluster.
+    if message.hello.member.is_none() {
+        return (StatusCode::BAD_REQUEST, Bytes::new());
     }
     let reply = PeerMessage::new(cluster);
     if message.hello.id != reply.hello.id {

@@ -11,7 +11,7 @@
 //! - Finding peers: `peer_table.rs`, `peer_seeds.rs`, `kubernetes_seeds.rs`, `discovery.rs`
 //! - Leaving: `member_eviction.rs`, `member_removal.rs`
 //! - Tokens: `data_node_enrollment.rs`, `secret_fallback.rs`
-//! - Transport: `node_http_server.rs`, `peer_transport.rs`, `rpc.rs`, `unsupported_peers.rs`
+//! - Transport: `node_http_server.rs`, `peer_transport.rs`, `rpc.rs`
 //! - Data nodes: `data_node_server.rs`, `data_node_client.rs`, `data_node_sync.rs`,
 //!   `data_node_counts.rs`; the configuration that they serve: `revisions/`
 //! - etcd, Consul and Kubernetes: `kv_store/`, `store_engine.rs`, `ban_batches.rs`
@@ -62,7 +62,6 @@ mod store_encryption;
 mod store_engine;
 #[cfg(test)]
 mod tests;
-mod unsupported_peers;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -107,7 +106,6 @@ pub use self::revisions::output::{
 pub use self::revisions::tree::{ConfigObject, Revision};
 use self::rpc::PeerRpc;
 pub use self::rpc::{CertificateFetchHandler, RpcError, RpcHandler};
-use self::unsupported_peers::UnsupportedPeers;
 
 /// The settings of a node.
 #[derive(Clone, Debug, Default)]
@@ -153,7 +151,6 @@ pub struct Cluster {
     directory: DirectoryStore,
     persistence: Persistence,
     membership: Arc<Membership>,
-    unsupported_peers: Arc<UnsupportedPeers>,
     /// Set on a data node.
     enrollment: Arc<OnceLock<Arc<EnrollmentClient>>>,
     tasks: Arc<Mutex<JoinSet<()>>>,

@@ -117,7 +117,6 @@ impl Cluster {
             directory,
             persistence: settings.persistence,
             membership,
-            unsupported_peers: Arc::default(),
             enrollment: Arc::default(),
             tasks: Arc::default(),
             documents: Arc::default(),

@@ -26,9 +26,6 @@ pub(crate) struct NodeHello {
     pub(crate) name: String,
     pub(crate) status: NodeStatus,
     pub(crate) version: String,
-    /// Without it, nodes of 0.2 would not replicate with this one over `/v2/sync`.
-    #[serde(default)]
-    pub(crate) protocol: u32,
     /// The member ID, which outlives the process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) member: Option<u64>,
@@ -46,9 +43,6 @@ pub(crate) struct NodeHello {
     pub(crate) has_problems: bool,
 }
 
-/// The version of the protocol between nodes.
-pub(crate) const PROTOCOL_VERSION: u32 = 2;
-
 impl NodeHello {
     pub(crate) fn new(name: &str, version: &str) -> Self {
         Self {
@@ -56,18 +50,12 @@ impl NodeHello {
             name: name.to_owned(),
             status: NodeStatus::Ready,
             version: version.to_owned(),
-            protocol: PROTOCOL_VERSION,
             member: None,
             address: None,
             time: None,
             announcements: BTreeMap::new(),
             has_problems: false,
         }
-    }
-
-    /// Returns `false` for a node that needs its peers to register it as a member.
-    pub(crate) fn keeps_own_record(&self) -> bool {
-        self.member.is_some()
     }
 
     /// Returns by how many seconds the node's clock is ahead, if the message has just arrived.

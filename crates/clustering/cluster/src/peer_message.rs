@@ -1,7 +1,6 @@
 //! The heartbeat that control nodes exchange.
 
 use clients::{HttpRequestError, OutboundHttpClient};
-use replication::Record;
 use serde::{Deserialize, Serialize};
 
 use crate::Cluster;
@@ -18,18 +17,11 @@ pub(crate) struct PeerMessage {
     /// The data nodes that report to the sender.
     #[serde(default)]
     pub(crate) data: Vec<RelayedReport>,
-    /// Always 0. Control nodes of 0.2 reject a message without it.
-    #[serde(default)]
-    pub(crate) summary: u64,
-    /// Always empty, and required like `summary`.
-    #[serde(default)]
-    pub(crate) records: Vec<Record>,
 }
 
 impl PeerMessage {
     pub(crate) fn new(cluster: &Cluster) -> Self {
-        let (counts, data, records) = Default::default();
-        Self { hello: cluster.membership.local_hello(), counts, data, summary: 0, records }
+        Self { hello: cluster.membership.local_hello(), counts: Vec::new(), data: Vec::new() }
     }
 }
 

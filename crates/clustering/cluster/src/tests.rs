@@ -202,7 +202,7 @@ async fn data_node_cannot_drain_a_control_node() {
 }
 
 #[tokio::test]
-async fn peer_that_asks_for_a_removed_protocol_is_told_both_ways_out() {
+async fn peer_that_asks_for_a_removed_protocol_is_refused() {
     let folder = TempDir::new("cluster");
     let settings = NodeSettings { data_dir: folder.0.clone(), ..NodeSettings::default() };
     let cluster = Cluster::start(settings, Arc::default()).await.expect("a node");
@@ -212,17 +212,13 @@ async fn peer_that_asks_for_a_removed_protocol_is_told_both_ways_out() {
     let heartbeat = json!({"hello": hello, "summary": 1, "records": []}).to_string();
     let from_data_node =
         |method, path| data_node_server::handle_request(&cluster, method, path, report.clone());
-    for (status, body) in [
-        from_data_node(&Method::POST, data_node_server::REPORT_PATH).await,
-        from_data_node(&Method::GET, "/v1/configuration").await,
-        from_data_node(&Method::GET, "/v2/configuration").await,
-        from_data_node(&Method::GET, "/v1/files/0123").await,
-        heartbeats::handle_heartbeat(&cluster, heartbeat.as_bytes()).await,
-    ] {
-        let message = String::from_utf8_lossy(&body);
-        assert_eq!(status, StatusCode::UPGRADE_REQUIRED);
-        assert!(message.contains("2d8480a06") && message.contains("stop all nodes"), "{message}");
+    let (status, _) = from_data_node(&Method::POST, data_node_server::REPORT_PATH).await;
+    assert_eq!(status, StatusCode::BAD_REQUEST);
+    for path in ["/v1/configuration", "/v2/configuration", "/v1/files/0123"] {
+        assert_eq!(from_data_node(&Method::GET, path).await.0, StatusCode::NOT_FOUND, "{path}");
     }
+    let (status, _) = heartbeats::handle_heartbeat(&cluster, heartbeat.as_bytes()).await;
+    assert_eq!(status, StatusCode::BAD_REQUEST);
     assert!(cluster.nodes().iter().all(|node| node.name != "old"));
 }
 

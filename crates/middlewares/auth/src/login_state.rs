@@ -51,8 +51,6 @@ impl BrowserBinding {
     pub fn encode(&self) -> Vec<u8> {
         let mut encoder = SessionEncoder::default();
         encoder.put_bytes(self.secret.as_bytes()).put_u64(self.created_at);
-        // Nodes of version 0.2.0 reject the cookie without these two empty fields.
-        encoder.put_bytes(b"").put_bytes(b"");
         encoder.finish()
     }
 

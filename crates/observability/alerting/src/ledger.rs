@@ -60,10 +60,6 @@ pub(crate) struct StoredAlert {
     pub(crate) streak: u32,
     /// How many problems it stands for. Only the overflow alert has more than one.
     pub(crate) count: usize,
-    /// Set on every new alert. Without it, a node of version 0.2.0 lets the alert of a site stand
-    /// for those of its routes.
-    #[serde(default)]
-    pub(crate) has_extent: bool,
     /// See [`Problem::is_certificate`]. The name is short, because it limits the number of alerts.
     #[serde(rename = "tls", default, skip_serializing_if = "Option::is_none")]
     pub(crate) is_certificate: Option<bool>,

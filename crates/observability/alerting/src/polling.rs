@@ -218,7 +218,6 @@ mod tests {
             is_open: true,
             streak: 1,
             count: 1,
-            has_extent: true,
             is_certificate: None,
         };
         let by_node = replies.iter().copied().collect();

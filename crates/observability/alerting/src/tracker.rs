@@ -138,7 +138,6 @@ impl Tracker {
                 is_open: true,
                 streak,
                 count,
-                has_extent: true,
                 is_certificate: problem.is_certificate,
             };
             (alert, state, problem)
