@@ -1,6 +1,7 @@
 //! Asks the binary of an upgrade what it supports, before it gets the listening sockets.
 //!
-//! With `FERROVIA_LIST_FEATURES` set, `ferrovia version` prints one feature per line.
+//! With `FERROVIA_LIST_FEATURES` set, `ferrovia version` prints one feature per line. While a last
+//! known good version is active, every release asks, and refuses a binary that lacks the feature.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -89,7 +89,7 @@ pub use self::remote_configuration::{
     ConfigInventory, ExportedConfig, ExportedFileVersions, ExportedProviderConfig,
     FragmentContents, FragmentDecoder, ObjectDifference, ProviderListError, WireFormatVersion,
     decode_providers, decode_snapshot, detach_optional_fields, encode_providers, merge_json,
-    unknown_section_diagnostic, write_changed_defaults,
+    unknown_section_diagnostic, write_explicit_defaults,
 };
 pub use self::requested_entry_points::with_entry_points;
 pub use self::served_inventory::ServedInventory;

@@ -1,8 +1,8 @@
 //! Provider configurations that a control node exports, for data nodes to serve under the same
 //! names.
 
-mod changed_defaults;
 mod decoder;
+mod explicit_defaults;
 pub(crate) mod export;
 #[cfg(test)]
 mod file_option_tests;
@@ -31,8 +31,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use storage::file_watch::FileFingerprint;
 
-pub use self::changed_defaults::write_changed_defaults;
 pub use self::decoder::{ProviderListError, decode_providers, unknown_section_diagnostic};
+pub use self::explicit_defaults::write_explicit_defaults;
 pub use self::fragments::{FragmentContents, FragmentDecoder, merge_json};
 pub use self::inventory::{ConfigInventory, ObjectDifference};
 pub use self::migrations::decode_snapshot;
@@ -62,9 +62,9 @@ pub struct ExportedProviderConfig {
 
 /// Names of routers, without their provider.
 ///
-/// A plain name is that of a router that claims no request. One that does has [`CLOSED_SUFFIX`], so that
-/// data nodes of 0.2, which drop the listed routers, close it too. It is listed again with
-/// [`RESTORABLE_SUFFIX`] if a data node may serve its own last known good version.
+/// A plain name is that of a router that claims no request. One that does has [`CLOSED_SUFFIX`].
+/// It is listed again with [`RESTORABLE_SUFFIX`] if a data node may serve its own last known good
+/// version.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RouterNames {

@@ -113,7 +113,7 @@ function row(name, timing) {
 }
 
 /**
- * Returns the typical and the longest time. Older nodes report only the durations.
+ * Returns the typical and the longest time. Without times to the response head, the durations count.
  * @param {Timing} timing
  * @returns {[number, number]}
  */

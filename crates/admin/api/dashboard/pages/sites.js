@@ -51,7 +51,7 @@ import { siteTraffic, withTotals } from "./site-traffic.js";
  * @property {boolean} hasDestination
  * @property {import("./site-monitoring.js").SiteChange} [lastChange]
  * @property {SiteRouter[]} routers
- * @property {SiteDefinition[]} [definitions] Missing on nodes of earlier builds.
+ * @property {SiteDefinition[]} [definitions] The sites of the file provider that have these routers.
  * @property {{ kind: string, service: string, targets: string[], targetCount: number, status: Verdict,
  *   failingRoute?: import("./site-services.js").FailingRoute }} upstream
  * @property {{ resolver?: string, notAfter?: string, status: Verdict } | null} certificate

@@ -155,7 +155,7 @@ impl Read {
             "on_demand": state.on_demand_resolvers(),
         });
         let address_lists = state.address_lists.export();
-        // Nodes of different releases must derive the same objects, and 0.2 omits an empty section.
+        // Control nodes vote on the hash of these settings, whose format omits an empty section.
         if !address_lists.is_empty() {
             settings[ADDRESS_LISTS] = json!(address_lists);
         }

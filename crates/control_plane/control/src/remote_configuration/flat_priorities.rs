@@ -1,4 +1,7 @@
-//! The order of routes, in the fields that data nodes of every release read.
+//! The order of routes, in the fields that travel to data nodes.
+//!
+//! Control nodes hash these priorities and vote on them, so all supported releases must compute the
+//! same ones.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -42,8 +45,8 @@ pub(super) fn with_flat_claims(evaluated: &EvaluatedConfig) -> ObjectMap<Arc<Rou
     routers
 }
 
-/// Lowers the priority of each router with a generated name that ties with another router. Version
-/// 0.2 would break that tie by name.
+/// Lowers the priority of each router with a generated name that ties with another router, so
+/// that the exported priorities alone decide that tie.
 pub(super) fn lower_generated_names(routers: &mut ObjectMap<Arc<Router>>) {
     let (generated, written): (Vec<_>, Vec<_>) =
         routers.iter().partition(|(name, _)| has_generated_name(name));
@@ -62,8 +65,8 @@ pub(super) fn lower_generated_names(routers: &mut ObjectMap<Arc<Router>>) {
     routers.extend(lowered);
 }
 
-/// Returns the routers of a provider that need a higher priority on a node that does not know
-/// [`Router::host_rank`], with that priority. It would serve an exact host from a wildcard's pods.
+/// Returns the routers of a provider whose exported priority is raised above those with a lower
+/// [`Router::host_rank`], with that priority.
 pub(super) fn compute(routers: &ObjectMap<Arc<Router>>) -> Vec<(&str, i64)> {
     let mut by_rank: BTreeMap<u8, Vec<(&str, i64)>> = BTreeMap::new();
     for (name, router) in routers.iter().filter(|(_, router)| router.host_rank != 0) {

@@ -20,7 +20,7 @@ use super::optional_fields::substitute_priority;
 use super::{
     CLOSED_SUFFIX, ExportedFileVersions, ExportedProviderConfig, RESTORABLE_SUFFIX,
     SHARED_PROVIDER, detach_optional_fields, encode_providers, flat_priorities, router_access,
-    section_path, write_changed_defaults,
+    section_path, write_explicit_defaults,
 };
 use crate::ControlPlaneState;
 use crate::router_summary::ROUTER_KINDS;
@@ -40,7 +40,7 @@ pub struct FragmentExporter {
     providers: BTreeMap<String, ExportedProviderConfig>,
     on_demand_resolvers: BTreeSet<String>,
     certificate_files: CertificateFiles,
-    /// The priorities for older data nodes, by key.
+    /// The exported priorities that differ from the routers' own, by key.
     flat_priorities: HashMap<String, i64>,
 }
 
@@ -263,7 +263,7 @@ impl Encoder<'_, '_> {
         fill(&mut part);
         self.files.embed(&mut part.configuration);
         let mut written = encode_providers(&[part]);
-        write_changed_defaults(&mut written);
+        write_explicit_defaults(&mut written);
         detach_optional_fields(&mut written);
         if let Some(priority) = self.flat_priorities.get(&key) {
             substitute_priority(&mut written[0], *priority);
@@ -297,7 +297,7 @@ mod tests {
             let evaluated = ExportableEvaluation(Some(evaluated));
             let state = ControlPlaneState { evaluated, ..ControlPlaneState::default() };
             let mut whole = encode_providers(&state.export().providers);
-            write_changed_defaults(&mut whole);
+            write_explicit_defaults(&mut whole);
             detach_optional_fields(&mut whole);
             exporter.update(&state);
             let fragments: FragmentContents<'_> =

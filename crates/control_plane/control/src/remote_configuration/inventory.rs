@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use twox_hash::XxHash64;
 
-use super::{ExportedConfig, ExportedProviderConfig, changed_defaults, encode_providers};
+use super::{ExportedConfig, ExportedProviderConfig, encode_providers, explicit_defaults};
 use crate::aggregate::ACME_PROVIDER;
 use crate::local_ca_names;
 
@@ -34,7 +34,7 @@ impl ConfigInventory {
     pub fn new(exported: &ExportedConfig) -> Self {
         let mut inventory = Self::default();
         let mut written = encode_providers(&exported.providers);
-        changed_defaults::normalize(&mut written);
+        explicit_defaults::normalize(&mut written);
         for (provider, written) in exported.providers.iter().zip(written) {
             if provider.provider != ACME_PROVIDER && provider.provider != local_ca_names::PROVIDER {
                 inventory.add_provider(provider, &written);

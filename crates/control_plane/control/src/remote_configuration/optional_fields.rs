@@ -1,8 +1,10 @@
-//! Fields that an older data node can do without.
+//! Fields that travel outside their objects, in a provider's `optional` list.
 //!
-//! A data node closes the routers of an object with an unknown field. But providers set some new
-//! fields for resources that have not changed, and those must stay in service during a rolling
-//! upgrade. Such fields travel outside their objects, where an older node reports and ignores them.
+//! A data node closes the routers of an object with an unknown field, but only reports an unknown
+//! entry of this list. So a provider can set a new field for a resource that has not changed, and
+//! the resource stays in service during a rolling upgrade.
+//!
+//! Control nodes hash the list and vote on it, so a field cannot move back into its object.
 
 use serde_json::{Value, json};
 
@@ -87,10 +89,9 @@ pub(super) fn attach(configuration: &mut Value, fields: Vec<(Vec<String>, Value)
     unknown
 }
 
-/// Without these fields a node serves an object as its release always did. None may decide access,
-/// except `hostRank`, for which [`substitute_priority`] makes up, and `hostNamespace` and
-/// `ownPriority`, which only correct what such a release did. A node reports each field that it does
-/// not know as an error, so the [order of routes](super::flat_priorities) uses only these three.
+/// A new entry must not decide access, because a data node that does not know it serves the object
+/// without it. Every supported release knows `hostRank`, `hostNamespace` and `ownPriority`, which
+/// carry the [order of routes](super::flat_priorities).
 const PATTERNS: &[&str] = &[
     "http.middlewares.*.inFlightReq.limitGroup",
     "http.middlewares.*.rateLimit.limitGroup",
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn optional_fields_are_hidden_only_from_older_nodes() {
+    fn detached_fields_are_restored_by_the_decoder() {
         let mut detached = with_every_optional_field();
         detach_optional_fields(&mut detached);
         assert_eq!(detached[0][OPTIONAL_FIELDS_KEY].as_array().map(Vec::len), Some(PATTERNS.len()));
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn substituted_priority_is_seen_only_by_older_nodes() {
+    fn substituted_priority_is_undone_by_the_decoder() {
         let own = providers(json!({"routers": {"a": {"rule": "Path(`/`)", "hostRank": 255}}}));
         let mut sent = own.clone();
         detach_optional_fields(&mut sent);

@@ -1,5 +1,7 @@
-//! A field that makes data nodes without SRV discovery fail closed. They would resolve an SRV name
-//! as a hostname, which some DNS servers allow, and ignore its ports and priorities.
+//! The field `resolve.srv`, which marks each exported server that has an SRV name.
+//!
+//! The name alone tells a data node how to resolve it. But control nodes hash the marker and vote on
+//! it, and stored revisions have it.
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Configuration;

@@ -1,11 +1,11 @@
 //! The form in which [claims](RouteClaim) travel to data nodes: a priority and three more fields of
-//! a [`Router`], which every release reads.
+//! a [`Router`].
 //!
 //! Among the routes of one hostname, `priority` is raised until it agrees with the API's order, and
 //! `own_priority` keeps the real one. The fields are set only near routes whose order may differ from
 //! their priorities, and where namespaces meet, because only a guard's own namespace may exempt a
-//! path from it. All other routers have the same bytes in every release, so control nodes of two
-//! releases agree on them.
+//! path from it. Control nodes hash these fields and vote on them, so all supported releases must
+//! set them on the same routers.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -254,6 +254,5 @@ fn parent_domain(name: &str) -> &str {
     name.split_once('.').map_or("", |(_, parent)| parent)
 }
 
-/// The `own_priority` of a router without a [`MatchRank`]. To version 0.2 it means nothing, because
-/// no router has a higher priority.
+/// The `own_priority` of a router without a [`MatchRank`]. No operator can set this priority.
 const UNRANKED: i64 = i64::MAX;

@@ -60,7 +60,7 @@ impl IndexedRouter {
     }
 
     /// Returns `true` if a control node has raised this router above `other`, and has left out the
-    /// claim that would say so. Only those of version 0.2 do.
+    /// claim that would say so. A revision that a data node of version 0.2 has stored has such routers.
     fn is_raised_above(&self, other: &Self) -> bool {
         self.placement.own_priority.is_some()
             && (self.namespace().is_empty() || other.namespace().is_empty())

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// Adds these defaults to the objects for data nodes.
-pub fn write_changed_defaults(providers: &mut [Value]) {
+pub fn write_explicit_defaults(providers: &mut [Value]) {
     for transport in all_objects_mut(providers, ConfigObjectKind::ServersTransport) {
         transport.entry(MAX_IDLE_FIELD).or_insert(ServersTransport::DEFAULT_IDLE_CONNS_MAX.into());
     }
@@ -37,7 +37,7 @@ fn write_encodings(providers: &mut [Value]) {
     }
 }
 
-/// For version 0.2, a filter without `enabled` is off.
+/// Writes whether a filter runs, which otherwise follows from its other options.
 fn write_enabled(providers: &mut [Value]) {
     for middleware in all_objects_mut(providers, ConfigObjectKind::Middleware) {
         for (kind, options) in middleware {
@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn exported_transport_defaults_to_200_max_idle_connections_unless_set() {
-        let check = |it, expected| check(write_changed_defaults, "serversTransports", it, expected);
+        let check =
+            |it, expected| check(write_explicit_defaults, "serversTransports", it, expected);
         check(json!({}), json!({MAX_IDLE_FIELD: 200}));
         check(json!({MAX_IDLE_FIELD: 0}), json!({MAX_IDLE_FIELD: 0}));
     }
@@ -98,12 +99,12 @@ mod tests {
     #[test]
     fn exported_compress_middleware_lists_gzip_br_zstd_if_encodings_are_unset() {
         let listed = json!({"compress": {"encodings": ["gzip", "br", "zstd"]}});
-        check(write_changed_defaults, "middlewares", json!({"compress": {}}), listed);
+        check(write_explicit_defaults, "middlewares", json!({"compress": {}}), listed);
     }
 
     #[test]
     fn exported_crowdsec_says_whether_it_is_enabled() {
-        let check = |it, expected| check(write_changed_defaults, "middlewares", it, expected);
+        let check = |it, expected| check(write_explicit_defaults, "middlewares", it, expected);
         check(json!({"crowdsec": {}}), json!({"crowdsec": {"enabled": false}}));
         let enabled = json!({"crowdsec": {"crowdsecLapiKey": "a", "enabled": true}});
         check(json!({"crowdsec": {"crowdsecLapiKey": "a"}}), enabled);
@@ -113,7 +114,7 @@ mod tests {
     fn unset_ldap_allowlists_are_written_as_empty_lists() {
         let listed = json!({"ldap": {"allowedGroups": [], "allowedUsers": []}});
         check(normalize, "middlewares", json!({"ldap": {}}), listed.clone());
-        check(write_changed_defaults, "middlewares", json!({"ldap": {}}), listed);
+        check(write_explicit_defaults, "middlewares", json!({"ldap": {}}), listed);
     }
 
     #[test]
