@@ -1,4 +1,4 @@
-image: {repository: registry.example.org/ferrovia, tag: 0.3.0}
+image: {repository: registry.example.org/ferrovia, tag: 0.4.0}
 deployment: {imagePullSecrets: [{name: registry}]}
 
 redirectToHttps: true

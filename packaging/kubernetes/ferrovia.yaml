@@ -119,7 +119,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: ferrovia
-          image: ferrovia:0.3.0
+          image: ferrovia:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - "--entryPoints.traefik.address=:8080"

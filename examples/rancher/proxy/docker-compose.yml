@@ -1,7 +1,7 @@
 version: "2"
 services:
   ferrovia:
-    image: registry.example.org/ferrovia:0.3.0
+    image: registry.example.org/ferrovia:0.4.0
     command:
       - --entryPoints.web.address=:8000
       - --entryPoints.web.asDefault=true
