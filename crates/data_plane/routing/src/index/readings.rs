@@ -1,9 +1,9 @@
 //! hot path
 //!
-//! Lists the other paths for which an upstream may take a request, and decides whether an exemption
+//! Visits the other paths for which an upstream may take a request, and decides whether an exemption
 //! holds against them. Most requests have none, and allocate nothing.
 
-use util::path_readings::{self, PathReading, ReadingKind};
+use util::path_readings::{self, PathReading, PathTooLongError, ReadingKind};
 
 use super::IndexedRouter;
 use super::hidden_guards::HostRouters;
@@ -91,62 +91,68 @@ fn rename_script(path: &[u8], script: &[u8]) -> Option<Vec<u8>> {
     Some([&script[..=slash], b"x", path_info].concat())
 }
 
-/// Returns the readings of a request that `winner` takes as it is written.
+/// Passes each reading of a request that `winner` takes as it is written to `visit`. A request may
+/// have hundreds, each as long as its path, so `visit` must not keep them all.
 #[inline]
-pub(super) fn collect(
+pub(super) fn for_each(
     hosts: &[HostRouters<'_>],
     view: &RequestView<'_>,
     winner: &IndexedRouter,
-) -> Vec<Reading> {
+    visit: &mut dyn FnMut(Reading),
+) -> Result<(), PathTooLongError> {
     let path = view.routing_path();
     let details = winner.access.details.as_deref();
-    let mut collector = Collector { hosts, details, readings: Vec::new() };
+    let mut reader = PathReader { hosts, details, visit };
     if view.request().target.is_plain() && !path.contains(&b';') {
-        collector.add_variations(path, None);
+        reader.visit_variations(path, None);
     } else {
-        collector.add_all(path, None);
+        reader.visit_all(path, None)?;
         if let Some(unresolved) = view.unresolved_path().filter(|it| it != path) {
-            collector.add_all(&unresolved, Some(Change::Decoded));
+            reader.visit_all(&unresolved, Some(Change::Decoded))?;
         }
     }
     for prefix in details.iter().flat_map(|it| &it.stripped_prefixes) {
         // Without `/app`, the upstream gets `/admin` for `/appadmin`, as for `/app/admin`.
         let rest = path.strip_prefix(prefix.as_slice());
         if let Some(rest) = rest.filter(|rest| rest.first().is_some_and(|byte| *byte != b'/')) {
-            collector.add_all(&[prefix.as_slice(), b"/", rest].concat(), Some(Change::Decoded));
+            reader.visit_all(&[prefix.as_slice(), b"/", rest].concat(), Some(Change::Decoded))?;
         }
     }
     if winner.matches_inside_segment(path) {
-        collector.readings.push(Reading { path: path.to_vec(), change: Change::WholeSegments });
+        visit(Reading { path: path.to_vec(), change: Change::WholeSegments });
     }
     if view.has_ambiguous_query() {
-        collector.readings.push(Reading { path: path.to_vec(), change: Change::Query });
+        visit(Reading { path: path.to_vec(), change: Change::Query });
     }
-    collector.readings
+    Ok(())
 }
 
-struct Collector<'c, 'a> {
-    hosts: &'c [HostRouters<'a>],
-    details: Option<&'c AccessDetails>,
-    readings: Vec<Reading>,
+struct PathReader<'r, 'a> {
+    hosts: &'r [HostRouters<'a>],
+    details: Option<&'r AccessDetails>,
+    visit: &'r mut dyn FnMut(Reading),
 }
 
-impl Collector<'_, '_> {
-    /// Adds the readings of a path. With a `change`, it is not the request's, and is one itself.
-    fn add_all(&mut self, path: &[u8], change: Option<Change>) {
-        self.readings.extend(change.map(|change| Reading { path: path.to_vec(), change }));
-        self.add_variations(path, None);
-        for PathReading { path, kind } in path_readings::readings(path) {
+impl PathReader<'_, '_> {
+    /// Visits the readings of a path. With a `change`, it is not the request's, and is one itself.
+    fn visit_all(&mut self, path: &[u8], change: Option<Change>) -> Result<(), PathTooLongError> {
+        let readings = path_readings::readings(path)?;
+        if let Some(change) = change {
+            (self.visit)(Reading { path: path.to_vec(), change });
+        }
+        self.visit_variations(path, None);
+        for PathReading { path, kind } in readings {
             // The variations of a resolved path are as far from the request's as that.
             let is_resolved = matches!(kind, ReadingKind::Resolved { .. });
-            self.add_variations(&path, is_resolved.then_some(Change::Moved));
+            self.visit_variations(&path, is_resolved.then_some(Change::Moved));
             let change = if kind == ReadingKind::Decoded { Change::Decoded } else { Change::Moved };
-            self.readings.push(Reading { path, change });
+            (self.visit)(Reading { path, change });
         }
+        Ok(())
     }
 
-    fn add_variations(&mut self, path: &[u8], change: Option<Change>) {
-        self.add_respellings(path, change);
+    fn visit_variations(&mut self, path: &[u8], change: Option<Change>) {
+        self.visit_respellings(path, change);
         let splits = self.details.into_iter().flat_map(|it| &it.script_splits);
         let split_scripts = splits.filter_map(|regex| {
             let groups = regex.engine().captures(std::str::from_utf8(path).ok()?)?;
@@ -156,31 +162,31 @@ impl Collector<'_, '_> {
             if let Some(directory) = script.strip_suffix(b"/index.php") {
                 let route = [directory, &path[script.len()..]].concat();
                 let change = change.unwrap_or(Change::PathInfo);
-                self.add_respellings(&route, Some(change));
-                self.readings.push(Reading { path: route, change });
+                self.visit_respellings(&route, Some(change));
+                (self.visit)(Reading { path: route, change });
             }
             let change = change.unwrap_or(Change::Script);
-            self.readings.push(Reading { path: script.to_vec(), change });
+            (self.visit)(Reading { path: script.to_vec(), change });
         }
     }
 
     #[inline]
-    fn add_respellings(&mut self, path: &[u8], change: Option<Change>) {
-        let Self { hosts, details, readings } = self;
-        let mut add = |literal: &LiteralPath| {
+    fn visit_respellings(&mut self, path: &[u8], change: Option<Change>) {
+        let Self { hosts, details, visit } = self;
+        let mut respell = |literal: &LiteralPath| {
             // Path info may be the title of a page, as in MediaWiki's `/index.php/Maintenance`.
             if change == Some(Change::PathInfo) && !path.starts_with(literal.stem()) {
                 return;
             }
             if let Some((path, variation)) = literal.respell(path) {
                 let change = change.unwrap_or(Change::Respelled(variation));
-                readings.push(Reading { path, change });
+                visit(Reading { path, change });
             }
         };
         let buckets = hosts.iter().flat_map(|host| host.buckets.into_iter().flatten());
         for paths in buckets.filter_map(|bucket| bucket.guarded_paths.as_ref()) {
-            paths.walk(path, &mut add);
+            paths.walk(path, &mut respell);
         }
-        details.iter().flat_map(|it| &it.excluded_paths).for_each(add);
+        details.iter().flat_map(|it| &it.excluded_paths).for_each(respell);
     }
 }

@@ -13,6 +13,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use util::path_readings::{AMBIGUOUS_PATH_BYTES_MAX, PathTooLongError};
+
 use super::bucket::Bucket;
 use super::hidden_guards::HostRouters;
 use super::readings::{self, Change, Reading};
@@ -49,6 +51,8 @@ pub enum TakeoverCause<'a> {
     NamedClient(IpAddr),
     /// No router has all the guards that this one and the others have, so the response is 400.
     Conflict(&'a IndexedRouter),
+    /// The path has other readings, and is too long to route them all, so the response is 400.
+    TooLong,
 }
 
 impl RouterIndex {
@@ -89,16 +93,31 @@ impl RouterIndex {
             other.host_naming(view) >= winner.host_naming(view)
                 || other.has_application_of(winner, view)
         };
-        let path = readings::collect(&[], view, winner).into_iter().find_map(|reading| {
+        let mut excluded = None;
+        let outcome = readings::for_each(&[], view, winner, &mut |reading| {
+            if excluded.is_some() || reading.change.is_ordinary() {
+                return;
+            }
             let read = view.with_path(reading.path);
-            let is_excluded = !reading.change.is_ordinary()
-                && !winner.rule.matches_split(view, &read)
+            if !winner.rule.matches_split(view, &read)
                 && !self.select(&read).is_some_and(is_same_site)
-                && !winner.only_redirects(view);
-            is_excluded.then(|| read.routing_path_text().to_owned())
-        })?;
-        let router: &'a IndexedRouter = self.ambiguous_router.get_or_init(ambiguous_route::build);
-        Some(Takeover { from: winner, router, cause: TakeoverCause::Excluded(path) })
+            {
+                excluded = Some(TakeoverCause::Excluded(read.routing_path_text().to_owned()));
+            }
+        });
+        let cause = match outcome {
+            Ok(()) => excluded?,
+            Err(PathTooLongError) => TakeoverCause::TooLong,
+        };
+        // A redirect shows the path to no upstream.
+        if winner.only_redirects(view) {
+            return None;
+        }
+        Some(Takeover { from: winner, router: self.ambiguous_router(), cause })
+    }
+
+    fn ambiguous_router(&self) -> &IndexedRouter {
+        self.ambiguous_router.get_or_init(ambiguous_route::build)
     }
 
     #[inline(never)]
@@ -121,11 +140,15 @@ impl RouterIndex {
         }
         let search = GuardSearch { index: self, hosts };
         let hidden = search.find_hidden_guard(view, winner);
-        let readings = readings::collect(hosts, view, winner);
         let current = hidden.as_ref().map_or(winner, |(router, _)| *router);
-        let read = match readings.is_empty() {
+        let mut findings = Findings::default();
+        let outcome = readings::for_each(hosts, view, winner, &mut |reading| {
+            search.route_reading(view, current, &reading, &mut findings);
+        });
+        findings.is_too_long = outcome.is_err();
+        let read = match findings.is_empty() {
             true => None,
-            false => search.route_readings(view, current, &readings),
+            false => search.decide(view, current, findings),
         };
         read.or(hidden).map(|(router, cause)| Takeover { from: winner, router, cause })
     }
@@ -133,6 +156,22 @@ impl RouterIndex {
 
 /// A guarded router, and why it could take a request.
 type Contender<'a> = (&'a IndexedRouter, TakeoverCause<'a>);
+
+/// What the readings of one request have shown.
+#[derive(Default)]
+struct Findings<'a> {
+    /// Each router once, because its cause holds a copy of the path.
+    contenders: Vec<Contender<'a>>,
+    /// Whether the router of a reading depends on the client's address, which is unknown.
+    needs_unknown_address: bool,
+    is_too_long: bool,
+}
+
+impl Findings<'_> {
+    fn is_empty(&self) -> bool {
+        self.contenders.is_empty() && !self.needs_unknown_address && !self.is_too_long
+    }
+}
 
 /// The search for the guards of one request.
 struct GuardSearch<'s, 'a> {
@@ -161,37 +200,58 @@ impl<'a> GuardSearch<'_, 'a> {
         Some((current, cause?))
     }
 
-    /// Returns the router with all the guards of the readings, unless `winner` has them.
+    /// Adds the routers that a reading selects, if they have a guard that `winner` lacks.
     #[cold]
-    fn route_readings<'v>(
+    fn route_reading<'v>(
         &self,
         view: &'v RequestView<'v>,
         winner: &'a IndexedRouter,
-        readings: &[Reading],
+        reading: &Reading,
+        findings: &mut Findings<'a>,
+    ) {
+        let change = reading.change;
+        for separator in view.query_separators() {
+            let read = view.with_path(reading.path.clone()).with_query_separator(*separator);
+            if view.connection().is_client_unknown && self.index.depends_on_address(&read) {
+                findings.needs_unknown_address = true;
+                return;
+            }
+            for guarded in self.select_all(&read, winner) {
+                let is_new = findings.contenders.iter().all(|(it, _)| !std::ptr::eq(*it, guarded));
+                if is_new
+                    && !winner.has_guards_of(guarded, view)
+                    && change.overrules((winner, guarded), (view, &read))
+                    && (!change.is_ordinary() || guarded.has_guards_of(winner, view))
+                {
+                    findings.contenders.push((guarded, TakeoverCause::new(change, &read)));
+                }
+            }
+        }
+    }
+
+    /// Returns the router with all the guards of the readings, unless `winner` keeps the request.
+    #[cold]
+    fn decide<'v>(
+        &self,
+        view: &'v RequestView<'v>,
+        winner: &'a IndexedRouter,
+        findings: Findings<'a>,
     ) -> Option<Contender<'a>> {
         if winner.denies_all() {
             return None;
         }
-        let mut contenders = Vec::<Contender<'a>>::new();
-        let separators = view.query_separators();
-        let pairs =
-            readings.iter().flat_map(|reading| separators.iter().map(move |it| (reading, *it)));
-        for (Reading { path, change }, separator) in pairs {
-            let (read, change) =
-                (view.with_path(path.clone()).with_query_separator(separator), *change);
-            if view.connection().is_client_unknown && self.index.depends_on_address(&read) {
-                return Some(self.conflict_with(winner));
-            }
-            for guarded in self.select_all(&read, winner) {
-                if !winner.has_guards_of(guarded, view)
-                    && change.overrules((winner, guarded), (view, &read))
-                    && (!change.is_ordinary() || guarded.has_guards_of(winner, view))
-                {
-                    contenders.push((guarded, TakeoverCause::new(change, &read)));
-                }
-            }
+        if findings.needs_unknown_address {
+            return Some(self.conflict_with(winner));
         }
-        let (first, _) = *contenders.first().filter(|_| !winner.only_redirects(view))?;
+        // A redirect shows the path to no upstream.
+        if winner.only_redirects(view) {
+            return None;
+        }
+        if findings.is_too_long {
+            return Some((self.index.ambiguous_router(), TakeoverCause::TooLong));
+        }
+        let mut contenders = findings.contenders;
+        let (first, _) = *contenders.first()?;
         let has_all_guards = |(router, _): &Contender<'a>| {
             let mut all = contenders.iter().map(|(other, _)| *other).chain([winner]);
             all.all(|other| router.has_guards_of(other, view))
@@ -230,10 +290,7 @@ impl<'a> GuardSearch<'_, 'a> {
     }
 
     fn conflict_with(&self, guarded: &'a IndexedRouter) -> Contender<'a> {
-        let index: &'a RouterIndex = self.index;
-        let ambiguous: &'a IndexedRouter =
-            index.ambiguous_router.get_or_init(ambiguous_route::build);
-        (ambiguous, TakeoverCause::Conflict(guarded))
+        (self.index.ambiguous_router(), TakeoverCause::Conflict(guarded))
     }
 }
 
@@ -276,6 +333,11 @@ impl fmt::Display for TakeoverCause<'_> {
                 formatter,
                 "an upstream may read the path as one of router {:?}, and no router has all guards",
                 other.route.name
+            ),
+            Self::TooLong => write!(
+                formatter,
+                "an upstream may read the path in another way, and it is longer than {} KiB",
+                AMBIGUOUS_PATH_BYTES_MAX / 1024
             ),
         }
     }

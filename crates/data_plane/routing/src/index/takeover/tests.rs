@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use exchange::header_names::X_FORWARDED_PROTO;
 use http::HeaderValue;
+use util::path_readings::AMBIGUOUS_PATH_BYTES_MAX;
 
 use crate::compile::CompileOutput;
 use crate::index::tests::{connection, request};
@@ -88,6 +89,38 @@ fn a_guard_takes_every_reading_of_its_paths() {
                    /x/..;/admin/ /ADMIN/x /x/..%2FAdmin;v%2Fy /admin%2F..%2Fx";
     let public = "/ /admin /x%2Fadmin/y /cart;jsessionid=1 /wiki/Admin/ /Administration/";
     check(&[SITE, ADMIN], &[("admin", guarded), ("site", public)]);
+}
+
+/// Scripts, parameters, encoded slashes and dot segments give this path hundreds of readings.
+const MANY_READINGS: &str = "/p/index.php/q/index.php/t;a%2Fb%3Bc/d%5Ce/f%2F%2F..%2Fg/h%5C%5C..%5Ci/j%3Bx%5Cy/k;z%5Cw/..;/l/";
+
+fn padded(start: &str, length: usize) -> String {
+    format!("{start}{}", "a".repeat(length - start.len()))
+}
+
+#[test]
+fn an_ambiguous_path_is_refused_above_its_limit_only_where_a_path_is_protected() {
+    let longest = padded("/a;b/", AMBIGUOUS_PATH_BYTES_MAX);
+    let too_long = padded("/a;b/", AMBIGUOUS_PATH_BYTES_MAX + 1);
+    let unambiguous = padded("/a%20b/", 2 * AMBIGUOUS_PATH_BYTES_MAX);
+    let long_query = padded("/a;b?", 2 * AMBIGUOUS_PATH_BYTES_MAX);
+    let served = format!("{longest} {unambiguous} {long_query}");
+    let excluding = ("site", "rule: 'Host(`a`) && !PathPrefix(`/admin/`)'");
+    check(&[SITE, ADMIN], &[("site", &served), (AMBIGUOUS, &too_long)]);
+    check(&[excluding], &[("site", &served), (AMBIGUOUS, &too_long)]);
+    check(&[SITE], &[("site", &too_long)]);
+    check(&[("login", "rule: 'Host(`a`)', middlewares: [login]")], &[("login", &too_long)]);
+}
+
+#[test]
+fn the_readings_of_a_path_take_a_small_multiple_of_its_memory() {
+    let compiled = compile(&[SITE, ADMIN], None);
+    let length = 8 * 1024;
+    for (start, router) in [("", "site"), ("/x/..%2Fadmin", "admin")] {
+        let path = padded(&format!("{start}{MANY_READINGS}"), length);
+        let usage = allocation_counter::measure(|| assert_eq!(winner(&compiled, &path), router));
+        assert!(usage.bytes_max < 16 * length as u64, "{} bytes", usage.bytes_max);
+    }
 }
 
 #[test]
