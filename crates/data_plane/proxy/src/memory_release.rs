@@ -4,7 +4,6 @@
 //! under pressure the monitor must see the effect of a step at once.
 
 use std::cell::Cell;
-use std::hint::black_box;
 use std::time::Duration;
 
 use cache::shrinkable_caches;
@@ -48,13 +47,8 @@ async fn purge_once_calm(cpu_time: fn() -> Duration) {
 }
 
 /// Makes mimalloc collect this thread's heap, and purge the free pages of the process.
-///
-/// Its crate has no safe `mi_collect`. But mimalloc does the same before it fails an allocation,
-/// and this one exceeds the address space. An integration test checks the effect.
 fn purge_freed_pages() {
-    let mut probe = Vec::<u8>::new();
-    let _ = probe.try_reserve_exact(usize::MAX / 4);
-    black_box(probe);
+    mimalloc::collect(true);
 }
 
 thread_local! {
