@@ -26,7 +26,7 @@ impl SnapshotPublisher for DataPlanePublisher {
         let replaced = self.data_plane.publish_snapshot(snapshot);
         // Dropping the last reference takes milliseconds with thousands of routers. Keep that off
         // the workers, unless a stream runs for very long.
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let mut looks = 0;
             while Arc::strong_count(&replaced) > 1 && looks < RELEASE_POLLS_MAX {
                 tokio::time::sleep(RELEASE_POLL_INTERVAL).await;

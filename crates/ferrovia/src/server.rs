@@ -210,7 +210,7 @@ impl ProxyServer {
         tracing::info!("serving {}", summarize_objects(&runtime));
         if !has_user_routers(&runtime) {
             // Containers often start after their proxy.
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 if let Ok(state) = state.wait_for(|it| has_user_routers(&it.runtime)).await {
                     tracing::info!("serving {}", summarize_objects(&state.runtime));
                 }

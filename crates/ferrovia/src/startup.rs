@@ -199,7 +199,7 @@ async fn serve(
     let supervisor_channel = taken_over.as_mut().and_then(|it| it.supervisor_channel.0.take());
     let supervisor_channel = SupervisorChannel(supervisor_channel);
     if let Some(beside) = beside {
-        tokio::spawn(beside);
+        tasks::spawn(beside);
     }
     let file = if let StaticConfigSource::File(path) = source { Some(path) } else { None };
     let mut server = tokio::select! {

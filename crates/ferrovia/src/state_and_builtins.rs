@@ -187,11 +187,10 @@ impl ProcessState {
         editor.configure(Some(configuration));
         if self.editor_tasks.is_empty() {
             editor.recover(configuration).await;
-            self.editor_tasks.spawn(Arc::clone(editor).watch_changes());
+            self.editor_tasks.spawn(tasks::boxed(Arc::clone(editor).watch_changes()));
         }
         let (editor, configuration) = (Arc::clone(editor), configuration.clone());
-        let _ =
-            tokio::task::spawn_blocking(move || editor.publish_setup_link(&configuration)).await;
+        let _ = tasks::spawn_blocking(move || editor.publish_setup_link(&configuration)).await;
     }
 
     /// Stops following external file changes and other nodes' edits.
@@ -252,13 +251,14 @@ impl ProcessState {
         if api.is_none() {
             self.event_recorder = JoinSet::new();
         } else if self.event_recorder.is_empty() {
-            self.event_recorder.spawn(api::run_event_recorder(state.clone(), self.journal.clone()));
+            self.event_recorder
+                .spawn(tasks::boxed(api::run_event_recorder(state.clone(), self.journal.clone())));
         }
         if !is_visible {
             self.traffic_sampler = JoinSet::new();
         } else if self.traffic_sampler.is_empty() {
             self.traffic_sampler
-                .spawn(api::run_traffic_sampler(Arc::clone(&traffic), state.clone()));
+                .spawn(tasks::boxed(api::run_traffic_sampler(Arc::clone(&traffic), state.clone())));
         }
         let (orders, probes) = (self.certificate_statuses.subscribe(), Arc::clone(&self.probes));
         let reporter = NodeReporter::new(state, orders, traffic, self.request_log.as_ref(), probes);

@@ -46,7 +46,7 @@ pub(crate) async fn handle_purge(
     };
     let (shown, selectors) = (info.exposed_state.clone(), wanted.clone());
     let purge = move || shown.find::<CacheStore>().map_or(0, |store| store.purge(&selectors));
-    let forgotten = tokio::task::spawn_blocking(purge).await.unwrap_or_default();
+    let forgotten = tasks::spawn_blocking(purge).await.unwrap_or_default();
     tracing::info!(middleware, forgotten, "cache purged through the API");
     match store.relay_purge(&wanted).await {
         Ok(()) => ApiResponse::json(&PurgeResponse { forgotten }),

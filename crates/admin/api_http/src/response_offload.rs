@@ -33,7 +33,7 @@ impl ResponseOffloader {
         build: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
-        let task = self.runtime.spawn_blocking(move || {
+        let task = tasks::spawn_blocking_on(&self.runtime, move || {
             let answer = build();
             drop(permit);
             answer

@@ -34,7 +34,7 @@ impl Editor {
         request: EditorRequest,
     ) -> Result<Principal, ApiResponse> {
         let editor = Arc::clone(self);
-        let task = self.runtime.spawn_blocking(move || {
+        let task = tasks::spawn_blocking_on(&self.runtime, move || {
             editor.run_if_enabled(&request, |api, settings| {
                 Principal::authenticate(&request, api, settings, &editor.accounts)
             })

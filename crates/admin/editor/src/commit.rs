@@ -378,16 +378,15 @@ impl Editor {
                 .saturating_add(PEER_ROLLBACK_DELAY),
         };
         let (editor, reference) = (Arc::clone(self), entry.lookup_id());
-        self.runtime.spawn(async move {
+        self.runtime.spawn(tasks::boxed(async move {
             tokio::time::sleep(left).await;
             // After a restart, the deadline may have passed before any configuration is active.
             let mut state = editor.state.clone();
             if state.wait_for(|state| state.generation > 0).await.is_err() {
                 return;
             }
-            let _ =
-                tokio::task::spawn_blocking(move || editor.roll_back_unconfirmed(&reference)).await;
-        });
+            let _ = tasks::spawn_blocking(move || editor.roll_back_unconfirmed(&reference)).await;
+        }));
     }
 
     fn roll_back_unconfirmed(self: &Arc<Self>, reference: &str) {

@@ -25,7 +25,8 @@ impl Editor {
             return false;
         };
         let editor = Arc::clone(self);
-        let stored = self.runtime.spawn_blocking(move || read_explain_token(&editor.data_dir));
+        let stored =
+            tasks::spawn_blocking_on(&self.runtime, move || read_explain_token(&editor.data_dir));
         stored.await.ok().flatten().is_some_and(|token| constant_time_eq(&given, token.as_bytes()))
     }
 

@@ -29,7 +29,7 @@ impl Editor {
         remove_stale_temp_files(Path::new(&settings.folder));
         self.resume_pending_commit().await;
         let editor = Arc::clone(self);
-        let _ = tokio::task::spawn_blocking(move || editor.join_cluster()).await;
+        let _ = tasks::spawn_blocking(move || editor.join_cluster()).await;
     }
 
     async fn resume_pending_commit(&self) {
@@ -48,8 +48,7 @@ impl Editor {
     pub async fn watch_changes(self: Arc<Self>) {
         if self.cluster.is_none() {
             let editor = Arc::clone(&self);
-            let unconfirmed =
-                tokio::task::spawn_blocking(move || editor.history.unconfirmed_entries());
+            let unconfirmed = tasks::spawn_blocking(move || editor.history.unconfirmed_entries());
             unconfirmed
                 .await
                 .unwrap_or_default()
@@ -71,12 +70,11 @@ impl Editor {
                 (last_updates, is_first) = (updates, false);
                 let editor = Arc::clone(&self);
                 let record = move || editor.record_external_changes(names.as_ref());
-                names = tokio::task::spawn_blocking(record).await.unwrap_or_default();
+                names = tasks::spawn_blocking(record).await.unwrap_or_default();
                 self.cluster.iter().for_each(ClusterState::on_local_change);
                 if warmed_at.is_none_or(|it| it.elapsed() >= WARM_UP_INTERVAL) {
                     let editor = Arc::clone(&self);
-                    let count =
-                        tokio::task::spawn_blocking(move || editor.warm_up_redactions()).await;
+                    let count = tasks::spawn_blocking(move || editor.warm_up_redactions()).await;
                     warmed_at = count.is_ok_and(|count| count > 0).then(Instant::now);
                 }
             }

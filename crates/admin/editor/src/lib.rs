@@ -213,7 +213,7 @@ impl Editor {
         request: EditorRequest,
     ) -> Result<EditorRequest, ApiResponse> {
         let editor = Arc::clone(self);
-        let greeting = self.runtime.spawn_blocking(move || {
+        let greeting = tasks::spawn_blocking_on(&self.runtime, move || {
             editor.run_if_enabled(&request, |api, settings| {
                 let principal = Principal::authenticate(&request, api, settings, &editor.accounts)?;
                 principal.require_role(Role::Editor)

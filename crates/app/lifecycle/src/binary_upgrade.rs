@@ -151,7 +151,7 @@ impl Executable {
         command.envs(last_good.map(|directory| (LAST_GOOD_DIR_ENV, directory)));
         let (child, stream) = self.spawn(command, sockets, supervisor_channel)?;
         let mut starting = ChildGuard(Some(child));
-        tokio::task::spawn_blocking(move || wait_until_serving(&stream, START_TIMEOUT)).await??;
+        tasks::spawn_blocking(move || wait_until_serving(&stream, START_TIMEOUT)).await??;
         starting.0.take().context("missing child process")
     }
 }
@@ -234,7 +234,7 @@ async fn start_successor(
     };
     let (state, mut sockets) = (server.state(), server.sockets_for_successor()?);
     // The task ends when the new process closes the channel.
-    tokio::spawn(StateChannel::create_for_successor(&mut sockets)?.send(server.state_exporter()));
+    tasks::spawn(StateChannel::create_for_successor(&mut sockets)?.send(server.state_exporter()));
     let binary = FileFingerprint::from_path(&executable.path);
     let child =
         executable.spawn_successor(&state.providers_in_use(), last_good, sockets, channel).await?;

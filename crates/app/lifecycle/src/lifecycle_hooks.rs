@@ -38,7 +38,7 @@ impl HookState {
     pub async fn start(self: Arc<Self>, hooks: Option<Hooks>) {
         self.set_hooks(hooks);
         self.run_due_hook().await;
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             self.readiness.wait().await;
             self.run_due_hook().await;
             let mut hooks = self.hooks.subscribe();

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use control::handover::{BYTES_MAX, Handover};
+use tasks::spawn_blocking;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::task::spawn_blocking;
 
 use crate::socket_passing::NamedSocket;
 

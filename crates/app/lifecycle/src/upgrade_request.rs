@@ -67,7 +67,7 @@ async fn await_first_result(
                 // Any local process can connect to an abstract socket.
                 let peer = stream.peer_cred()?.pid();
                 if let Some(peer) = peer.filter(|it| pid_and_ancestors(*it).any(|it| it == pid)) {
-                    messages.spawn(async move { Some((peer, read_message(stream, mode).await?)) });
+                    messages.spawn(tasks::boxed(async move { Some((peer, read_message(stream, mode).await?)) }));
                 }
             }
             Some(message) = messages.join_next() => {

@@ -47,10 +47,10 @@ impl Watchdog {
     fn start(subject: Subject) -> Self {
         let watchdog = Self(watch::Sender::new(subject));
         if let Some(timeout) = sd_notify::watchdog_enabled() {
-            tokio::spawn(watchdog.clone().ping_systemd(timeout));
+            tasks::spawn(watchdog.clone().ping_systemd(timeout));
         }
         if std::env::var_os("WATCHDOG_USEC").is_some() {
-            tokio::spawn(watchdog.clone().serve_probes(listen()));
+            tasks::spawn(watchdog.clone().serve_probes(listen()));
         }
         watchdog
     }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 pub fn subscribe(cluster: &Cluster) -> watch::Receiver<Arc<Vec<ExportedProviderConfig>>> {
     let mut rules = cluster.subscribe_access_rules();
     let (sender, receiver) = watch::channel(decode(&rules.borrow_and_update()));
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         while rules.changed().await.is_ok() {
             sender.send_replace(decode(&rules.borrow_and_update()));
         }

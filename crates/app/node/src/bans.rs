@@ -38,7 +38,7 @@ impl Bans {
                 listener.apply_record(record);
             }
         });
-        tokio::spawn(persist_bans(store.clone(), queue));
+        tasks::spawn(persist_bans(store.clone(), queue));
         bans
     }
 

@@ -78,7 +78,7 @@ impl CachePurges {
             }
         });
         is_new.store(true, Ordering::SeqCst);
-        tokio::spawn(purges.clone().apply_remote_purges(queue));
+        tasks::spawn(purges.clone().apply_remote_purges(queue));
         purges
     }
 
@@ -117,7 +117,7 @@ impl CachePurges {
                         .map(|it| it.purge(&selectors));
                 }
             };
-            let _ = tokio::task::spawn_blocking(purge).await;
+            let _ = tasks::spawn_blocking(purge).await;
         }
     }
 }

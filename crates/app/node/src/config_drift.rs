@@ -11,8 +11,8 @@ use bytes::Bytes;
 use cluster::{Cluster, ConfigDrift, content_version};
 use control::{ConfigInventory, ControlPlaneState, ExportedFileVersions, ObjectDifference};
 use serde_json::Value;
+use tasks::spawn_blocking;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 /// Keeps the drift in the list of nodes up to date, for the life of the process.
 pub async fn monitor(cluster: Cluster, state: watch::Receiver<Arc<ControlPlaneState>>) {

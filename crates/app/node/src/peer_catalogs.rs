@@ -11,8 +11,8 @@ use cluster::{Cluster, ProviderOutput, Revision, SourceKind, split_object_key};
 use config::static_config::{PROVIDER_KINDS, StaticConfiguration};
 use control::{ControlPlaneState, ExportedProviderConfig, FragmentDecoder, PeerCatalogs};
 use serde::{Deserialize, Serialize};
+use tasks::spawn_blocking;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use crate::data_node::decode_objects;
 
@@ -58,7 +58,7 @@ pub async fn subscribe(
     let mut borrower = Borrower::default();
     borrower.refresh(cluster, &sender).await;
     let cluster = cluster.clone();
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         while !has_all_catalogs(&state) {
             borrower.refresh(&cluster, &sender).await;
             tokio::time::sleep(INTERVAL).await;

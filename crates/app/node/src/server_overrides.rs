@@ -148,7 +148,7 @@ impl ServerOverrides {
             });
             // Until this node has a configuration, it may need any override.
             cluster.announce(ORPHANED_TOPIC, json!([]));
-            tokio::spawn(own.clone().delete_orphaned());
+            tasks::spawn(own.clone().delete_orphaned());
         }
         own
     }

@@ -17,7 +17,7 @@ pub(crate) async fn init_standalone(data_dir: &Path) -> Result<(), StoreError> {
     let store = DirectoryStore::new(data_dir);
     match load_secret(&store, STORAGE_KEY).await? {
         Some(secret) => session_secrets::set_secrets(&[secret]),
-        None => drop(tokio::spawn(persist_on_first_use(store))),
+        None => drop(tasks::spawn(persist_on_first_use(store))),
     }
     Ok(())
 }

@@ -45,7 +45,7 @@ impl TrafficStore {
         traffic.archive().set_change_listener(move || listener.notify_one());
         // Nothing is written before the load, which would otherwise import this process's blocks.
         let mut loading = Arc::clone(&directory).lock_owned().await;
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             loading.load(traffic.archive()).await;
             drop(loading);
             loop {

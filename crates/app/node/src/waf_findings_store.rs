@@ -49,7 +49,7 @@ impl WafFindingsStore {
             state: tokio::sync::Mutex::default(),
             change_signal: Arc::default(),
         }));
-        tokio::spawn(this.clone().run_writer());
+        tasks::spawn(this.clone().run_writer());
         this
     }
 

@@ -95,7 +95,7 @@ async fn run_listener(cluster: Cluster, path: PathBuf) {
             continue;
         };
         let cluster = cluster.clone();
-        tokio::spawn(async move { serve_connection(&cluster, stream, None, handle_command).await });
+        tasks::spawn(async move { serve_connection(&cluster, stream, None, handle_command).await });
     }
 }
 
@@ -201,7 +201,7 @@ async fn json_response(output: JsonOutput) -> (StatusCode, Bytes) {
 async fn call_editor(handler: &Arc<OnceLock<EditorHandler>>, body: Bytes) -> (StatusCode, Bytes) {
     let handler = Arc::clone(handler);
     let call = move || handler.get().map(|handler| handler(&body));
-    match tokio::task::spawn_blocking(call).await.ok().flatten() {
+    match tasks::spawn_blocking(call).await.ok().flatten() {
         Some(Ok(summary)) => (StatusCode::OK, summary.into()),
         Some(Err(error)) => (StatusCode::CONFLICT, error.into()),
         None => (StatusCode::CONFLICT, "this node is starting, or has no api.editor".into()),

@@ -180,7 +180,7 @@ impl Cluster {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(task)
+        tasks.spawn(tasks::boxed(task))
     }
 
     /// Starts synchronizing rate limit counters with the other nodes.

@@ -125,10 +125,10 @@ pub(crate) async fn serve_peers(cluster: Cluster, listener: TcpListener, accepto
             }
         };
         let (cluster, acceptor) = (cluster.clone(), Arc::clone(&acceptor));
-        connections.spawn(async move {
+        connections.spawn(tasks::boxed(async move {
             acceptor.serve(&cluster, stream, source.ip().to_canonical()).await;
             drop(permit);
-        });
+        }));
     }
 }
 

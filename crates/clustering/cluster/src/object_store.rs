@@ -84,7 +84,7 @@ impl Store for ObjectStore {
     fn watch(&self, prefix: &str) -> mpsc::Receiver<StoreEvent> {
         let (sender, receiver) = mpsc::channel(64);
         let (store, prefix) = (self.clone(), prefix.to_owned());
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let (mut changes, mut known) = (store.changes.subscribe(), None);
             while send_changes(&mut known, store.list_objects(&prefix), &sender).await {
                 tokio::select! {

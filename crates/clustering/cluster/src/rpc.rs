@@ -89,7 +89,7 @@ impl PeerRpc {
             }
         };
         let path = path.to_owned();
-        let answer = tokio::task::spawn_blocking(move || answers?(&path)).await.ok().flatten();
+        let answer = tasks::spawn_blocking(move || answers?(&path)).await.ok().flatten();
         answer.map_or((StatusCode::NOT_FOUND, Bytes::new()), |it| (StatusCode::OK, it.into()))
     }
 }

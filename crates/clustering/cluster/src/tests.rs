@@ -97,7 +97,7 @@ fn line(from: SocketAddr, to: SocketAddr, pause: Duration) -> JoinHandle<()> {
             tokio::time::sleep(pause * count as u32 / buffer.len() as u32).await;
         }
     }
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let listener = TcpListener::bind(from).await.expect("the address is free");
         let mut connections = JoinSet::new();
         while let Ok((near, _)) = listener.accept().await {

@@ -60,7 +60,7 @@ impl SegmentFiles {
             let path = directory.path.display();
             result.map_err(|error| io::Error::new(error.kind(), format!("{path}: {error}")))
         };
-        Box::pin(async { tokio::task::spawn_blocking(task).await? })
+        Box::pin(async { tasks::spawn_blocking(task).await? })
     }
 }
 

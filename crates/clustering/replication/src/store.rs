@@ -253,7 +253,7 @@ impl ReplicatedStore {
         let mut tasks = lock(&self.0.tasks);
         let tasks = tasks.as_mut()?;
         while tasks.try_join_next().is_some() {}
-        Some(tasks.spawn_on(task, &self.0.runtime))
+        Some(tasks.spawn_on(tasks::boxed(task), &self.0.runtime))
     }
 
     async fn expire_periodically(self) {

@@ -44,7 +44,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     if crate::simulation::World::current().is_some() {
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await
+    tasks::spawn_blocking(work).await
 }
 
 /// Opens this node's object store.

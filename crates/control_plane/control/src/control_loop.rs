@@ -76,14 +76,14 @@ async fn run(
     let built_in = Arc::new(settings.borrow().built_in.clone());
     let mut running = ControlLoop::new(publisher, state, Arc::clone(&update_notify), built_in);
     let mut background = JoinSet::new();
-    background.spawn(Arc::clone(&running.resolver).run_refresh_loop());
-    background.spawn(Arc::clone(&running.dns_watcher).run_refresh_loop());
-    background.spawn(Arc::clone(&running.file_reloader).run_reload_loop());
+    background.spawn(tasks::boxed(Arc::clone(&running.resolver).run_refresh_loop()));
+    background.spawn(tasks::boxed(Arc::clone(&running.dns_watcher).run_refresh_loop()));
+    background.spawn(tasks::boxed(Arc::clone(&running.file_reloader).run_reload_loop()));
     let first = settings.borrow().clone();
     let store = first.last_good.clone();
     running.restore_last_good(first).await;
     if let Some(store) = store.clone() {
-        background.spawn(store.persist_changes(running.state.subscribe()));
+        background.spawn(tasks::boxed(store.persist_changes(running.state.subscribe())));
     }
     let (names, live) = (Arc::clone(&running.dns_watcher), Arc::clone(&running.file_reloader));
     let address_lists = running.address_lists();
@@ -476,7 +476,7 @@ impl ControlLoop {
         let updates: Vec<Arc<MergedProviderConfig>> = self.updates.values().cloned().collect();
         let (settings, restored) = (Arc::clone(settings), self.restored_objects.clone());
         let state = Arc::clone(&self.state.borrow());
-        let evaluation = tokio::task::spawn_blocking(move || {
+        let evaluation = tasks::spawn_blocking(move || {
             let _room = provider_api::reload_size::claim_room_to_build(&updates, &state.updates);
             let updates: Vec<&MergedProviderConfig> = updates.iter().map(Arc::as_ref).collect();
             let (previous, restored) = (previous.as_deref(), restored.as_deref());

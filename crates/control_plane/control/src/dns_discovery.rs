@@ -102,7 +102,7 @@ impl DnsWatcher {
         let is_late = Arc::new(AtomicBool::new(false));
         let lookups = new.iter().cloned().map(|host| {
             let (names, is_late) = (Arc::clone(self), Arc::clone(&is_late));
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 if names.resolve(&host).await && is_late.load(Ordering::Relaxed) {
                     names.changed.notify_one();
                 }

@@ -38,7 +38,7 @@ pub(crate) async fn refresh_periodically<F: Future<Output = ()> + Send + 'static
             };
             let places = Arc::clone(if was_slow { &slow_places } else { &places });
             let lookup = look_up(Arc::clone(&hostname));
-            let task = tokio::spawn(async move {
+            let task = tasks::spawn(async move {
                 let _place = places.acquire().await;
                 let started_at = Instant::now();
                 lookup.await;

@@ -78,10 +78,10 @@ impl OnDemandLookup {
                 let (answered, asking) = watch::channel(());
                 host.pending_lookup = Some(asking.clone());
                 let (resolver, name) = (Arc::clone(&self.resolver), name.to_owned());
-                self.runtime.spawn(async move {
+                self.runtime.spawn(tasks::boxed(async move {
                     resolver.resolve(&name).await;
                     drop(answered);
-                });
+                }));
                 asking
             }
         };
@@ -112,7 +112,7 @@ impl UpstreamResolver {
             .into_iter()
             .map(|host| {
                 let resolver = Arc::clone(self);
-                tokio::spawn(async move { resolver.resolve(&host).await })
+                tasks::spawn(async move { resolver.resolve(&host).await })
             })
             .collect();
         let all = async {

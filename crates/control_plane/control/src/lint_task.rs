@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 use config::Diagnostic;
 use config::static_config::StaticConfiguration;
 use provider_api::MergedProviderConfig;
-use tokio::task::JoinHandle;
+use tasks::BlockingTask;
 
 use crate::evaluate::EvaluatedConfig;
 
@@ -15,7 +15,7 @@ use crate::evaluate::EvaluatedConfig;
 pub(crate) struct LintTask {
     /// The results of the last pass.
     diagnostics: Vec<Diagnostic>,
-    in_progress: Option<JoinHandle<Vec<Diagnostic>>>,
+    in_progress: Option<BlockingTask<Vec<Diagnostic>>>,
     /// Input that arrived during the current pass and makes its results stale.
     pending_input: Option<LintInput>,
     /// When to lint the same configuration again, because certificates approach expiry.
@@ -82,7 +82,7 @@ impl LintTask {
         if self.in_progress.is_none()
             && let Some(input) = self.pending_input.take()
         {
-            self.in_progress = Some(tokio::task::spawn_blocking(move || input.lint()));
+            self.in_progress = Some(tasks::spawn_blocking(move || input.lint()));
         }
     }
 }

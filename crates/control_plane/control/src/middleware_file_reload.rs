@@ -76,7 +76,7 @@ impl FileReloader {
                 }
             }
             let followed = sources.clone();
-            let reading = tokio::task::spawn_blocking(move || reload_sources(&followed, &changed));
+            let reading = tasks::spawn_blocking(move || reload_sources(&followed, &changed));
             if reading.await.unwrap_or(true) {
                 self.has_reloaded.store(true, Ordering::Release);
                 self.changed.notify_one();
@@ -161,7 +161,7 @@ mod tests {
         let source = Arc::new(source.expect("a value"));
         let live = source.typed_value::<bytes::Bytes>().expect("the same type");
         let sources = Arc::new(FileReloader::default());
-        let task = tokio::spawn(Arc::clone(&sources).run_reload_loop());
+        let task = tasks::spawn(Arc::clone(&sources).run_reload_loop());
         // The file is not watched yet.
         fs::write(&path, "b").expect("a written file");
         sources.set_sources(&[("login@file".to_owned(), Arc::clone(&source))]);

@@ -56,7 +56,7 @@ fn spawn_task(
             );
         }
     };
-    Some(tokio::spawn(working).abort_handle())
+    Some(tasks::spawn(working).abort_handle())
 }
 
 /// Formats a service error, followed by its start time, such as `since 10:04 UTC, 21 Dec`.

@@ -95,7 +95,7 @@ pub(crate) async fn has_protected_page(evaluated: &EvaluatedConfig) -> bool {
     if pages.is_empty() {
         return false;
     }
-    let check = tokio::task::spawn_blocking(move || {
+    let check = tasks::spawn_blocking(move || {
         pages
             .iter()
             .any(|it| matches!(it, WatchedPath::File(path) if page_file::is_protected(path)))

@@ -12,7 +12,7 @@ use dns_lookup::{AddrFamily, AddrInfoHints, LookupError, LookupErrorKind};
 pub async fn resolve_hostname(hostname: &str) -> io::Result<Vec<IpAddr>> {
     let hostname = hostname.to_owned();
     let lookup = move || dns_lookup::lookup_host(&hostname).map(Vec::from_iter);
-    match tokio::task::spawn_blocking(lookup).await? {
+    match tasks::spawn_blocking(lookup).await? {
         Ok(addresses) => Ok(addresses),
         Err(error) if is_unknown_hostname(&error) => Ok(Vec::new()),
         Err(error) => Err(error.into()),
@@ -29,7 +29,7 @@ pub(crate) async fn resolve_family(hostname: &str, is_ipv4: bool) -> io::Result<
         Err(error) if is_unknown_hostname(&error) => Ok(Vec::new()),
         Err(error) => Err(error.into()),
     };
-    tokio::task::spawn_blocking(lookup).await?
+    tasks::spawn_blocking(lookup).await?
 }
 
 fn is_unknown_hostname(error: &LookupError) -> bool {

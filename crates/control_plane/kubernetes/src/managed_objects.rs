@@ -138,7 +138,7 @@ impl ObjectReconciler {
         Self {
             writes,
             last_writes: HashMap::new(),
-            task: tokio::spawn(run_writer(api, versions, receiver)),
+            task: tasks::spawn(run_writer(api, versions, receiver)),
         }
     }
 

@@ -184,7 +184,7 @@ impl StatusWriter {
             writes,
             last_writes: HashMap::new(),
             has_warned: false,
-            task: tokio::spawn(run_writer(
+            task: tasks::spawn(run_writer(
                 (api, versions),
                 receiver,
                 rate_limiter,
@@ -453,7 +453,7 @@ mod tests {
         let api = KubernetesClient::for_address(address, "http", "", HttpClientOptions::default())
             .expect("an address");
         let (writes, receiver) = mpsc::unbounded_channel();
-        tokio::spawn(run_writer((Arc::new(api), Arc::default()), receiver, None, Duration::ZERO));
+        tasks::spawn(run_writer((Arc::new(api), Arc::default()), receiver, None, Duration::ZERO));
         let status = StatusUpdate {
             kind: Kind::Ingress,
             id: "shop/web".to_owned(),
@@ -534,7 +534,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn repeatedly_overwritten_status_is_rate_limited() {
         let (writes, _asked) = mpsc::unbounded_channel();
-        let (last_writes, task) = (HashMap::new(), tokio::spawn(async {}));
+        let (last_writes, task) = (HashMap::new(), tasks::spawn(async {}));
         let mut writer = StatusWriter { writes, last_writes, has_warned: false, task };
         let status = |address: &str| StatusUpdate {
             kind: Kind::Ingress,

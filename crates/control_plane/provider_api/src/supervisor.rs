@@ -46,7 +46,7 @@ impl ProviderSupervisor {
         let mailbox = Arc::new(ReportMailbox::new(Arc::clone(&notify), restored));
         let control_requests = watch::Sender::new(ControlRequests::default());
         let context = ProviderContext::new(Arc::clone(&mailbox), control_requests.subscribe());
-        let task = tokio::spawn(supervise(Arc::clone(&provider), context, Arc::clone(&mailbox)));
+        let task = tasks::spawn(supervise(Arc::clone(&provider), context, Arc::clone(&mailbox)));
         let status = ProviderStatusReport::starting(provider.name());
         Self { provider, mailbox, notify, control_requests, task, sources, status }
     }

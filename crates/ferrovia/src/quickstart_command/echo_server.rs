@@ -11,7 +11,7 @@ pub(crate) async fn serve(name: &'static str, listener: TcpListener) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                tokio::spawn(async move {
+                tasks::spawn(async move {
                     // Ignore clients that disconnect.
                     let _ = tokio::time::timeout(TIMEOUT, handle_connection(name, stream)).await;
                 });

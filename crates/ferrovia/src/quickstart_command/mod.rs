@@ -71,7 +71,7 @@ fn prepare_plan(port: Option<u16>) -> Result<StartupPlan, String> {
         let servers = [("one", one), ("two", two)];
         for (name, listener) in servers {
             match tokio::net::TcpListener::from_std(listener) {
-                Ok(listener) => drop(tokio::spawn(echo_server::serve(name, listener))),
+                Ok(listener) => drop(tasks::spawn(echo_server::serve(name, listener))),
                 Err(error) => tracing::error!(%error, "failed to start demo server {name}"),
             }
         }

@@ -23,19 +23,19 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
         let node = DataNode::start(&cluster, &data_dir, &challenges, &overrides, lists).await;
         (process.received_config, process.data_node_on_demand_certs) =
             (Some(node.subscribe_provider_configs()), Some(node.cert_caches()));
-        tokio::spawn(node.run(state));
+        tasks::spawn(node.run(state));
     } else {
         process.peer_catalogs =
             peer_catalogs::subscribe(&cluster, configuration, state.clone()).await;
         process.cluster_access_rules = Some(node::access_rules::subscribe(&cluster));
-        tokio::spawn(super::node_events::record(cluster.clone(), process.journal.clone()));
-        tokio::spawn(config_drift::monitor(cluster.clone(), state.clone()));
+        tasks::spawn(super::node_events::record(cluster.clone(), process.journal.clone()));
+        tasks::spawn(config_drift::monitor(cluster.clone(), state.clone()));
         let editor = Arc::clone(&process.editor);
         let lacks_files = move |state: &control::ControlPlaneState| {
             editor.get().is_some_and(|it| it.has_only_replicated_files(state))
         };
         let local_ca = process.local_ca.clone();
-        tokio::spawn(data_node::run_publisher(
+        tasks::spawn(data_node::run_publisher(
             cluster.clone(),
             state,
             challenges,
@@ -52,7 +52,7 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
     let of_editor = move || editor.get().map(|it| it.cluster_findings()).unwrap_or_default();
     let state = process.control_state.subscribe();
     let alert_delay = move || state.borrow().static_configuration.alerts.delay.as_std();
-    tokio::spawn(cluster_findings::run_reporter(
+    tasks::spawn(cluster_findings::run_reporter(
         cluster,
         process.cluster_diagnostics.clone(),
         of_editor,

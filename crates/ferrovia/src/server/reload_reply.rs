@@ -18,7 +18,7 @@ impl ProxyServer {
     /// Replies from a task, so that signals and further reloads do not wait for a download.
     pub(crate) fn reply_to_reload(&self, request: ReloadRequest, outcome: Result<(), String>) {
         let (lists, findings) = (self.check_added_lists(), self.find_dynamic_errors());
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let reply = async {
                 outcome?;
                 lists.await?;
@@ -114,7 +114,7 @@ fn file_update(state: &ControlPlaneState) -> Option<&MergedProviderConfig> {
 /// Decodes nothing: the memory that is reserved for a reload suffices only for the provider.
 async fn read_files(state: &ControlPlaneState) -> Option<FileTexts> {
     let provider = FileProvider::new(state.static_configuration.providers.file.as_ref()?)?;
-    tokio::task::spawn_blocking(move || provider.read_texts()).await.ok()?
+    tasks::spawn_blocking(move || provider.read_texts()).await.ok()?
 }
 
 /// The texts cannot show whether an error is current, because an unusable file is no source.

@@ -40,7 +40,7 @@ pub(super) async fn take_over(
     }
     let (cluster, traffic) = (process.cluster.clone(), Arc::clone(&process.traffic));
     let import = move || handover::import(&handover, &state, &cluster, traffic.archive());
-    match tokio::task::spawn_blocking(import).await {
+    match tasks::spawn_blocking(import).await {
         Ok(()) => tracing::debug!("imported the runtime state of the previous process"),
         Err(error) => tracing::warn!(%error, "failed to import the runtime state"),
     }

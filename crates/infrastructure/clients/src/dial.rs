@@ -205,7 +205,7 @@ impl OutboundHttpClient {
         let failed = |source| HttpRequestError::Exchange { address: proxy_url.to_string(), source };
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
-        tokio::spawn(connection.with_upgrades());
+        tasks::spawn(connection.with_upgrades());
         let address = util::join_host_port(&url.host, url.effective_port());
         let mut request = Request::connect(&address)
             .header(HOST, &address)

@@ -43,7 +43,7 @@ impl Connection {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder.max_header_list_size(HEAD_BYTES_MAX as u32);
             let (sender, connection) = builder.handshake(TokioIo::new(io)).await?;
-            tokio::spawn(connection);
+            tasks::spawn(connection);
             Sender::Http2(sender)
         } else {
             let mut builder = http1::Builder::new();
@@ -56,7 +56,7 @@ impl Connection {
                 .allow_spaces_after_header_name_in_responses(true);
             let io = TokioIo::new(WriteFirst::new(io));
             let (sender, connection) = builder.handshake(io).await?;
-            tokio::spawn(connection);
+            tasks::spawn(connection);
             Sender::Http1(sender)
         };
         Ok(Self { sender, proxy })

@@ -83,7 +83,7 @@ impl CurrentTls {
     /// files, such as a new certificate whose key is not written yet, change nothing.
     pub(crate) async fn follow_files(&self) -> bool {
         let Some(Origin { settings, files: known, .. }) = self.claim_check() else { return false };
-        let check = tokio::task::spawn_blocking(move || {
+        let check = tasks::spawn_blocking(move || {
             let files = settings.snapshot_files();
             (*files != *known).then(|| (files, tls::build_client_config(&settings)))
         });

@@ -22,13 +22,13 @@ impl ControlPlaneSpawner {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        self.0.as_ref()?.spawn(work).await.ok()
+        self.0.as_ref()?.spawn(tasks::boxed(work)).await.ok()
     }
 
     /// Spawns a detached task.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         if let Some(handle) = &self.0 {
-            handle.spawn(work);
+            handle.spawn(tasks::boxed(work));
         }
     }
 }

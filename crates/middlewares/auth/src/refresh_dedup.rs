@@ -181,7 +181,7 @@ mod tests {
         let ask = |token: &'static str, life: Duration| {
             let (refreshes, asked) = (Arc::clone(&refreshes), Arc::clone(&asked));
             let mut released = released.clone();
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let question = async {
                     released.wait_for(|is_released| *is_released).await.expect("a release");
                     (asked.fetch_add(1, Ordering::Relaxed), life)

@@ -155,7 +155,7 @@ impl RewriteBody {
             self.changes.apply(&body, encoding)
         } else {
             let (changes, body) = (Arc::clone(&self.changes), body.clone());
-            let changing = tokio::task::spawn_blocking(move || changes.apply(&body, encoding));
+            let changing = tasks::spawn_blocking(move || changes.apply(&body, encoding));
             changing.await.ok().flatten()
         };
         let Some(changed) = changed else {

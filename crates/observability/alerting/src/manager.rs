@@ -71,7 +71,7 @@ impl AlertManager {
     /// Starts the background task. After a binary upgrade, it lets the old process finish first.
     pub fn start(self: &Arc<Self>, is_binary_upgrade: bool) {
         let wait = if is_binary_upgrade { HANDOVER_DELAY } else { Duration::ZERO };
-        *lock(&self.task) = Some(tokio::spawn(runner::run(Arc::clone(self), wait)));
+        *lock(&self.task) = Some(tasks::spawn(runner::run(Arc::clone(self), wait)));
     }
 
     /// Stops at once. The future waits briefly for the deliveries in flight.

@@ -294,7 +294,8 @@ impl Runner {
             }
             let (manager, key) = (Arc::clone(&self.manager), delivery_key(id));
             let task = if stored.as_ref() != Some(&state) {
-                self.deliveries.spawn(async move { manager.write(&key, json!(state)).await })
+                self.deliveries
+                    .spawn(tasks::boxed(async move { manager.write(&key, json!(state)).await }))
             } else if !is_sender {
                 continue;
             } else if destination.is_heartbeat() {
@@ -306,22 +307,22 @@ impl Runner {
                     continue;
                 }
                 self.heartbeats_sent_at.insert(id.clone(), Instant::now());
-                self.deliveries.spawn(send_heartbeat(
+                self.deliveries.spawn(tasks::boxed(send_heartbeat(
                     manager,
                     id.clone(),
                     destination.clone(),
                     state,
-                ))
+                )))
             } else if let Some(message) =
                 due_message(&state, next_batch(&state, &ledger), destination)
             {
-                self.deliveries.spawn(deliver(
+                self.deliveries.spawn(tasks::boxed(deliver(
                     manager,
                     id.clone(),
                     destination.clone(),
                     message,
                     state,
-                ))
+                )))
             } else if let Some(deferral) = &state.deferral
                 && let Some(message) =
                     due_message(&deferral.state, deferral.state.backlog(&ledger), destination)
@@ -330,7 +331,13 @@ impl Runner {
                 if let Ok(AlertChannel::Email(email)) = &mut destination.channel {
                     email.to.retain(|recipient| deferral.recipients.contains(recipient));
                 }
-                self.deliveries.spawn(deliver_deferred(manager, key, destination, message, state))
+                self.deliveries.spawn(tasks::boxed(deliver_deferred(
+                    manager,
+                    key,
+                    destination,
+                    message,
+                    state,
+                )))
             } else {
                 continue;
             };

@@ -26,9 +26,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::static_config::Metrics;
+use tasks::spawn_blocking;
 use telemetry::metrics::{MetricFamilySnapshot, MetricSelection};
 use tokio::sync::watch;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 pub use self::batch_queue::{BatchExporter, EXPORT_LOG_TARGET, ExportQueue};
 pub use self::error::Error;
@@ -61,7 +62,7 @@ impl Default for ExporterTasks {
 impl ExporterTasks {
     /// Spawns a record exporter on the current runtime.
     pub fn spawn_batch_exporter<T: OtlpRecord>(&mut self, exporter: BatchExporter<T>) {
-        self.tasks.spawn(exporter.run(self.stop_sender.subscribe()));
+        self.tasks.spawn(tasks::boxed(exporter.run(self.stop_sender.subscribe())));
     }
 
     /// Spawns the configured metrics exporters on the current runtime. `make_snapshot_fn` creates
@@ -76,12 +77,12 @@ impl ExporterTasks {
         let Self { stop_sender, tasks } = self;
         let mut start = |sink: Sink, selection: MetricSelection, interval: config::Duration| {
             let interval = interval.as_std().max(PUSH_INTERVAL_MIN);
-            tasks.spawn(run_push_loop(
+            tasks.spawn(tasks::boxed(run_push_loop(
                 sink,
                 make_snapshot_fn(selection),
                 interval,
                 stop_sender.subscribe(),
-            ));
+            )));
         };
         if let Some(it) = &metrics.datadog {
             let sink = Sink::StatsD(StatsdExporter::for_datadog(it));

@@ -137,7 +137,7 @@ async fn web_server(is_http2: bool, status: u16) -> (SocketAddr, UnboundedReceiv
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let (asked, receiver) = unbounded_channel();
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         loop {
             let Ok((stream, _)) = listener.accept().await else { return };
             let (asked, io) = (asked.clone(), TokioIo::new(stream));

@@ -8,10 +8,11 @@ use control::{ConnectProbe, ControlPlaneState, ManagedCertificateStatus};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use routing::site_check::SiteCheckRunner;
+use tasks::spawn_blocking;
 use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, sleep_until};
 
 use crate::health_step::{Evidence, HealthTracker};
@@ -43,11 +44,11 @@ impl SiteMonitor {
     /// Starts the tasks. They run as long as the runtime.
     pub fn start(self, runner: SiteCheckRunner) {
         if self.probes.runner.set(runner).is_ok() {
-            tokio::spawn(self.clone().log_changes());
-            tokio::spawn(self.clone().run_checks());
-            tokio::spawn(self.clone().collect_visits());
-            tokio::spawn(self.clone().probe_routers_without_host());
-            tokio::spawn(self.publish_health());
+            tasks::spawn(self.clone().log_changes());
+            tasks::spawn(self.clone().run_checks());
+            tasks::spawn(self.clone().collect_visits());
+            tasks::spawn(self.clone().probe_routers_without_host());
+            tasks::spawn(self.publish_health());
         }
     }
 
@@ -129,7 +130,7 @@ impl SiteMonitor {
                 };
                 let (probes, state, index) =
                     (Arc::clone(&self.probes), Arc::clone(&state), Arc::clone(&index));
-                let check = tokio::spawn(async move {
+                let check = tasks::spawn(async move {
                     probes
                         .run_check(
                             &state,

@@ -267,7 +267,7 @@ impl StatusProbes {
     pub fn spawn_recheck(self: &Arc<Self>, objects: &Arc<RuntimeStatus>, runtime: &Handle) {
         let Ok(permit) = Arc::clone(&self.recheck_permit).try_acquire_owned() else { return };
         let (probes, objects) = (Arc::clone(self), Arc::clone(objects));
-        runtime.spawn(async move {
+        runtime.spawn(tasks::boxed(async move {
             let (servers, hostnames) = (unreachable_servers(&objects), probes.failed_lookups());
             drop(objects);
             if servers.is_empty() && hostnames.is_empty() {
@@ -279,7 +279,7 @@ impl StatusProbes {
             tokio::join!(lookups, run_connect_probes(servers));
             tokio::time::sleep(RECHECK_INTERVAL).await;
             drop(permit);
-        });
+        }));
     }
 
     /// Returns the last DNS result. A failure stays until a lookup succeeds, but a success expires.
@@ -337,7 +337,7 @@ async fn run_connect_probes(servers: Vec<ConnectProbe>) {
         if running.len() == SERVERS_MAX {
             running.join_next().await;
         }
-        running.spawn(server.recheck());
+        running.spawn(tasks::boxed(server.recheck()));
     }
     running.join_all().await;
 }

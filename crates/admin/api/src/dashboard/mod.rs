@@ -29,7 +29,7 @@ pub struct DashboardService {
 impl DashboardService {
     /// Creates the service and compresses its assets on a thread of `runtime`.
     pub fn new(runtime: &Handle) -> Self {
-        runtime.spawn_blocking(assets::init);
+        tasks::spawn_blocking_on(runtime, assets::init);
         Self { has_editor: false }
     }
 

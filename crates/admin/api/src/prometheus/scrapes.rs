@@ -6,9 +6,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use tasks::spawn_blocking;
 use telemetry::metrics::{MetricsCollector, PrometheusExposition};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 /// The scrapes in flight. `W` is the state that a scrape needs to go on.

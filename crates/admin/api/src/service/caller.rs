@@ -19,7 +19,7 @@ impl ApiService {
         let credentials = ApiCredentials::from_request(&exchange.request);
         let has_body = exchange.request.method == Method::POST;
         // The token may be in a file.
-        let checking = self.runtime.spawn_blocking(move || match has_body {
+        let checking = tasks::spawn_blocking_on(&self.runtime, move || match has_body {
             true => credentials.authorize(configuration.api.as_ref()),
             false => credentials.authorize_without_body(configuration.api.as_ref()),
         });

@@ -138,14 +138,14 @@ impl ApiService {
         let permit = Arc::clone(memory).acquire_many_owned((bytes_max * count) as u32).await.ok();
         let nodes = Arc::clone(nodes);
         // The task keeps the permit if the client disconnects.
-        let task = self.runtime.spawn(async move {
+        let task = self.runtime.spawn(tasks::boxed(async move {
             let excludes_local = node.is_some();
             let replies = nodes.query(query, node, bytes_max).await;
             (
                 NodeReplies::new(local_name, excludes_local, replies).with_condition(condition),
                 permit,
             )
-        });
+        }));
         task.await.map_err(|_| unavailable())
     }
 

@@ -31,7 +31,9 @@ impl ApiService {
     pub(super) async fn export_local_root(&self, resolver: String) -> ApiResponse {
         let Some(ca) = self.local_ca.clone() else { return ApiResponse::not_found() };
         let configuration = Arc::clone(&self.state_handlers.state().static_configuration);
-        let export = self.runtime.spawn(async move { ca.export(&configuration, &resolver).await });
+        let export = self
+            .runtime
+            .spawn(tasks::boxed(async move { ca.export(&configuration, &resolver).await }));
         match export.await {
             Ok(Ok(pem)) => ApiResponse::from_body(pem, "application/x-pem-file"),
             Ok(Err(error @ LocalCaError::UnknownResolver(_))) => {

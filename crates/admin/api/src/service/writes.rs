@@ -85,14 +85,14 @@ impl ApiService {
             handlers: self.actions.clone(),
             offloader: self.offloader.clone(),
         };
-        let task = self.runtime.spawn(async move {
+        let task = self.runtime.spawn(tasks::boxed(async move {
             let response = action.run().await?;
             let (user, status) = (&*action.caller.name, response.status.as_u16());
             let route = resolve_route(&action.state.static_configuration, &action.path);
             let path = logged_path(&action.path, route.as_ref());
             tracing::info!(user, path, status, "API action");
             Ok(response)
-        });
+        }));
         task.await.unwrap_or_else(|_| Err(unavailable_response()))
     }
 }
@@ -242,7 +242,7 @@ impl Action {
 
     async fn site_index(&self) -> Result<Arc<SiteIndex>, ApiResponse> {
         let (pages, state) = (Arc::clone(&self.state_handlers), Arc::clone(&self.state));
-        tokio::task::spawn_blocking(move || pages.probes.site_index(&state))
+        tasks::spawn_blocking(move || pages.probes.site_index(&state))
             .await
             .map_err(|_| unavailable_response())
     }

@@ -55,7 +55,7 @@ impl Editor {
             let view = || (cluster.nodes.peer_names(), cluster.nodes.announcements());
             let last_view = view();
             let editor = Arc::clone(self);
-            let _ = tokio::task::spawn_blocking(move || editor.compare_with_peers()).await;
+            let _ = tasks::spawn_blocking(move || editor.compare_with_peers()).await;
             let peers_change = async {
                 while view() == last_view {
                     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -234,7 +234,7 @@ impl Editor {
         let (mut backoff, mut scheduled) = (BACKOFF_MIN, BTreeSet::new());
         loop {
             let editor = Arc::clone(self);
-            let unconfirmed = tokio::task::spawn_blocking(move || {
+            let unconfirmed = tasks::spawn_blocking(move || {
                 editor.accounts.mirror_to_disk();
                 let _one = editor.lock_changes();
                 editor.apply_remote_edits();

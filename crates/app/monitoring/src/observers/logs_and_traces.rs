@@ -7,10 +7,11 @@ use std::{env, io};
 
 use config::static_config::{AccessLog as AccessLogSettings, StaticConfiguration, Tracing};
 use exporters::{BatchExporter, ExportQueue, ExporterTasks, TraceExporter};
+use tasks::spawn_blocking;
 use telemetry::RequestObserver;
 use telemetry::access_log::{AccessLog, AccessLogExport, DroppedLines, ExportedAccessLogEntry};
 use telemetry::log_file::Rotation;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 use super::access_log_settings::build_options;
 use crate::metrics_collection::DropCounter;
@@ -84,7 +85,7 @@ impl LogsAndTraces {
     ) -> Self {
         let mut drop_reporter = JoinSet::new();
         if let Some(log) = access_log.clone() {
-            drop_reporter.spawn(run_drop_reporter(log));
+            drop_reporter.spawn(tasks::boxed(run_drop_reporter(log)));
         }
         let mut exporters = ExporterTasks::default();
         let access_log_export = configuration

@@ -100,10 +100,10 @@ impl RequestObservers {
         self.attach(data_plane);
         // These receive no more data, and can flush in the background.
         if let Some(exporters) = old_exporters {
-            tokio::spawn(exporters.stop());
+            tasks::spawn(exporters.stop());
         }
         if let Some(log) = old_log {
-            tokio::spawn(log.shutdown());
+            tasks::spawn(log.shutdown());
         }
     }
 

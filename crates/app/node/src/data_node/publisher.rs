@@ -11,8 +11,8 @@ use cluster::{
 use control::{ControlPlaneState, FragmentExporter, WireFormatVersion, fragment_keys};
 use exchange::AcmeHttpChallenges;
 use serde_json::{Value, json};
+use tasks::spawn_blocking;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::{FILE_CHECK_INTERVAL, objects};
 use crate::peer_catalogs;

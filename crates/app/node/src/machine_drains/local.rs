@@ -148,7 +148,7 @@ impl LocalDrains {
                             false => _ = lock(&refused).insert(endpoint.id),
                         }
                     };
-                    self.probes.entry(server.endpoint.id).or_insert_with(|| tokio::spawn(run));
+                    self.probes.entry(server.endpoint.id).or_insert_with(|| tasks::spawn(run));
                 }
             }
         }
@@ -175,7 +175,7 @@ impl LocalDrains {
                             lock(&gone).insert(id);
                         }
                     };
-                    self.probes.entry(id).or_insert_with(|| tokio::spawn(run));
+                    self.probes.entry(id).or_insert_with(|| tasks::spawn(run));
                 }
             }
         }

@@ -75,7 +75,7 @@ impl MachineDrains {
         if cluster.is_data_node() {
             let mut received = cluster.subscribe_overrides();
             own.load_received_records();
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 while received.changed().await.is_ok() {
                     listener.load_received_records();
                 }
@@ -88,9 +88,9 @@ impl MachineDrains {
                     listener.change_signal.send_replace(());
                 }
             });
-            tokio::spawn(own.clone().advance_records());
+            tasks::spawn(own.clone().advance_records());
         }
-        tokio::spawn(own.clone().run_ticks());
+        tasks::spawn(own.clone().run_ticks());
         own
     }
 
@@ -115,7 +115,7 @@ impl MachineDrains {
     pub async fn reply(self, query: Arc<str>) -> Option<String> {
         let records: Vec<DrainRecord> =
             serde_json::from_str(query.strip_prefix(QUERY_PREFIX)?).ok()?;
-        let reports = tokio::task::spawn_blocking(move || self.report(&records)).await.ok()?;
+        let reports = tasks::spawn_blocking(move || self.report(&records)).await.ok()?;
         serde_json::to_string(&reports).ok()
     }
 

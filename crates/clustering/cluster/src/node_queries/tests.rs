@@ -13,7 +13,7 @@ fn query() -> NodeQuery {
 fn follow(mailboxes: &Mailboxes, name: &str, id: u64, reply: &str) -> JoinHandle<()> {
     let mailbox = mailboxes.open(name.to_owned(), id).expect("a mailbox");
     let reply = Ok(reply.to_owned());
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let mut count = 0;
         loop {
             count = mailbox.poll(vec![reply.clone(); count]).await.len();

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clients::OutboundHttpClient;
 use http::StatusCode;
+use tasks::spawn_blocking;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::delta::encode_between;
 use super::log_file::LogFile;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clients::{HttpRequestError, OutboundHttpClient};
 use futures_util::future::join_all;
+use tasks::spawn_blocking;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::access_rules::{RECORD_PREFIX, StoredRules};

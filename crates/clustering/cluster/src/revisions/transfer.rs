@@ -128,7 +128,7 @@ pub(super) async fn fetch(
         let (request, base) = (ObjectsRequest::new(&summary, copy), copy.clone());
         let page =
             post(client, "objects", serde_json::to_vec(&request).unwrap_or_default()).await?;
-        let applied = tokio::task::spawn_blocking(move || request.apply(&page, &base)).await;
+        let applied = tasks::spawn_blocking(move || request.apply(&page, &base)).await;
         *copy = applied.ok().flatten().ok_or(TransferError::Invalid)?;
     }
     Err(TransferError::Invalid)

@@ -180,7 +180,7 @@ async fn fetch_cli_token(resource: &str, tenant: Option<&str>) -> Result<(String
     let mut command = Command::new("az");
     command.args(["account", "get-access-token", "--output", "json", "--resource", resource]);
     command.args(tenant.into_iter().flat_map(|tenant| ["--tenant", tenant]));
-    let output = tokio::task::spawn_blocking(move || command.output()).await;
+    let output = tasks::spawn_blocking(move || command.output()).await;
     let output = output.map_err(AcmeError::unavailable)?;
     let output = output.map_err(|error| AcmeError::rejected(format!("az: {error}")))?;
     let response: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();

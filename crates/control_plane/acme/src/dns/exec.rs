@@ -45,7 +45,7 @@ impl Exec {
             false => command.args([&format!("{}.", entry.name), &entry.value]),
         };
         // In its own task, so that a reload neither interrupts the program nor ends its deadline.
-        let ended = tokio::spawn(run_with_timeout(command, self.timeout)).await;
+        let ended = tasks::spawn(run_with_timeout(command, self.timeout)).await;
         let output = ended.map_err(AcmeError::unavailable)?;
         let output =
             output.map_err(|error| AcmeError::rejected(format!("{}: {error}", self.program)))?;

@@ -101,7 +101,7 @@ impl OnDemandReplicator {
         let node = self.handles.node.replace('/', "-");
         let key = format!("{EVENT_PREFIX}{}-{node}/{slot}", hex::encode(self.resolver.as_bytes()));
         let put = self.handles.store.put(&key, json!(event), WriteCondition::Any);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             if let Err(error) = put.await {
                 tracing::error!(%error, "failed to announce a certificate to other nodes");
             }

@@ -65,7 +65,7 @@ impl DataNodeOnDemandCaches {
         let (on_demand_cache, commands) = OnDemandCache::new(disk, WAIT_TIMEOUT);
         let (fetch_fn, permits) = (Arc::clone(&self.fetch_fn), Semaphore::new(CONCURRENT_MAX));
         let errands = Arc::new(CertificateFetcher { fetch_fn, resolver_hex: resolver, permits });
-        self.runtime.spawn(errands.run(Arc::downgrade(&on_demand_cache), commands));
+        self.runtime.spawn(tasks::boxed(errands.run(Arc::downgrade(&on_demand_cache), commands)));
         on_demand_cache
     }
 
@@ -111,7 +111,7 @@ impl CertificateFetcher {
             {
                 if let IssuerCommand::Client(name) = command {
                     let fetcher = Arc::clone(&self);
-                    tokio::spawn(async move { fetcher.serve_waiters(&cache, &name).await });
+                    tasks::spawn(async move { fetcher.serve_waiters(&cache, &name).await });
                 }
             }
         };

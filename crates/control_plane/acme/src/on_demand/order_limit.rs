@@ -113,7 +113,7 @@ impl OrderRateLimiter {
         let recent_orders =
             RecentOrders { resolver: self.resolver.clone(), node, begun: own.clone() };
         let put = handles.store.put(&key, json!(recent_orders), WriteCondition::Any);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             if let Err(error) = put.await {
                 tracing::error!(%error, "failed to announce an order to other nodes; they may exceed newPerHour");
             }

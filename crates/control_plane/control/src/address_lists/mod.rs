@@ -232,13 +232,13 @@ impl AddressListRefresher {
         let sources = state.lists.values_mut().flat_map(|list| &mut list.sources);
         for (source, task) in sources.filter(|(_, task)| task.is_empty()) {
             let (refresher, is_file) = (Arc::downgrade(self), source.source.schedule().is_none());
-            task.spawn(Arc::clone(source).run_refresh_loop(move || {
+            task.spawn(tasks::boxed(Arc::clone(source).run_refresh_loop(move || {
                 let Some(refresher) = refresher.upgrade() else { return };
                 let mut state = refresher.lock();
                 state.export_version += u64::from(is_file);
                 state.lists.values().for_each(ActiveList::publish);
                 refresher.changed.notify_one();
-            }));
+            })));
             state.loading_deadline = Some(Instant::now() + LOADING_TIMEOUT);
         }
         self.changed.notify_one();

@@ -191,7 +191,7 @@ pub(super) fn read_content(path: &str) -> Result<bytes::Bytes, String> {
 async fn run_blocking(
     parse: impl FnOnce() -> Result<SortedRanges, String> + Send + 'static,
 ) -> Result<SortedRanges, String> {
-    tokio::task::spawn_blocking(parse).await.map_err(|error| error.to_string())?
+    tasks::spawn_blocking(parse).await.map_err(|error| error.to_string())?
 }
 
 /// Follows redirects itself, because every hop must use HTTPS.

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use config::Diagnostic;
 use exchange::{SortedRanges, SourceEntries};
 use storage::file_watch::WatchedFiles;
-use tokio::task::spawn_blocking;
+use tasks::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 use util::{Backoff, IpRange};
 

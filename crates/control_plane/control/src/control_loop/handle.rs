@@ -26,7 +26,7 @@ impl ControlPlane {
     ) -> Self {
         let (settings, receiver) = watch::channel(settings);
         let (tasks_stopped, resting) = watch::channel(false);
-        let task = tokio::spawn(run(receiver, resting, publisher, state));
+        let task = tasks::spawn(run(receiver, resting, publisher, state));
         Self { settings, tasks_stopped, task }
     }
 

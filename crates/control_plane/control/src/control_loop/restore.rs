@@ -14,7 +14,7 @@ impl ControlLoop {
         let local = providers.into_iter().find(|provider| provider.local_root().is_some());
         let Some((store, provider)) = last_good.zip(local) else { return };
         let load = move || store.load(&static_configuration, &*provider);
-        let restored = tokio::task::spawn_blocking(load).await.ok().flatten().unwrap_or_default();
+        let restored = tasks::spawn_blocking(load).await.ok().flatten().unwrap_or_default();
         self.restored_sources = restored.sources;
         self.restored_objects = restored.objects.map(Arc::new);
     }

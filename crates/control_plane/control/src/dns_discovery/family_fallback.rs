@@ -106,7 +106,7 @@ async fn accepts_connection(addresses: &[IpAddr], ports: &BTreeSet<u16>) -> bool
     for ip in addresses.iter().take(PROBED_ADDRESSES_MAX) {
         for port in ports {
             let connect = TcpStream::connect(SocketAddr::new(*ip, *port));
-            probes.spawn(tokio::time::timeout(PROBE_TIMEOUT, connect));
+            probes.spawn(tasks::boxed(tokio::time::timeout(PROBE_TIMEOUT, connect)));
         }
     }
     while let Some(result) = probes.join_next().await {

@@ -56,7 +56,7 @@ async fn query_superset(name: &str, known: &[IpAddr]) -> Option<Vec<IpAddr>> {
 pub(super) async fn read_system_settings(
     name: &str,
 ) -> Result<(DnsResolverConfig, Vec<String>), LookupError> {
-    let system = tokio::task::spawn_blocking(ResolvConf::read).await;
+    let system = tasks::spawn_blocking(ResolvConf::read).await;
     let system = system.map_err(|error| LookupError::Silent(error.to_string()))?;
     let names = system.search_names(name);
     Ok((DnsResolverConfig { nameservers: system.nameservers, ..Default::default() }, names))

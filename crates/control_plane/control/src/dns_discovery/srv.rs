@@ -70,11 +70,11 @@ async fn resolve_targets(
     let mut lookups = JoinSet::new();
     for name in names {
         let (shared, name) = (Arc::clone(&shared), name.to_owned());
-        lookups.spawn(async move {
+        lookups.spawn(tasks::boxed(async move {
             let (resolver, permits) = &*shared;
             let _permit = permits.acquire().await;
             (query_nameservers(resolver, &name).await, name)
-        });
+        }));
     }
     let collect = async {
         while let Some(Ok((outcome, name))) = lookups.join_next().await {
@@ -134,7 +134,7 @@ mod tests {
     async fn only_a_target_whose_lookup_fails_keeps_its_addresses() {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
         let nameservers = vec![socket.local_addr().expect("a bound socket").to_string()];
-        tokio::spawn(serve(socket));
+        tasks::spawn(serve(socket));
         let resolver = DnsResolverConfig { nameservers, ..DnsResolverConfig::default() };
         let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
         let known = [("a", 1), ("b", 2), ("c", 3), ("d", 4)];

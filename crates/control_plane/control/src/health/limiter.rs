@@ -79,7 +79,7 @@ mod tests {
         let (limiter, sockets) = (ProbeLimiter::new(64), Arc::new(()));
         for _ in 0..600 {
             let (limiter, sockets) = (limiter.clone(), Arc::downgrade(&sockets));
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let hang = || async {
                     let _socket = sockets.upgrade();
                     std::future::pending::<()>().await;

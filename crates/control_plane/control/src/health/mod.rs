@@ -162,7 +162,7 @@ impl HealthCheckTasks {
             health_import: Arc::clone(&self.health_import),
             is_retired: Arc::clone(&is_retired),
         };
-        CheckTask { target, task: tokio::spawn(checker.run(schedule)).abort_handle(), is_retired }
+        CheckTask { target, task: tasks::spawn(checker.run(schedule)).abort_handle(), is_retired }
     }
 }
 

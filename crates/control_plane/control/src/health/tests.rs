@@ -25,7 +25,7 @@ async fn serve(responses: Vec<String>) -> (SocketAddr, mpsc::UnboundedReceiver<S
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("a bound socket");
     let (heads, received) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         for response in responses {
             let (mut stream, _) = listener.accept().await.expect("a connection");
             let mut head = Vec::new();
@@ -314,7 +314,7 @@ async fn serve_http2(
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("a bound socket");
     let (heads, received) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let (stream, _) = listener.accept().await.expect("a connection");
         let mut connection = h2::server::handshake(stream).await.expect("HTTP/2");
         while let Some(Ok((request, mut answer))) = connection.accept().await {

@@ -87,7 +87,7 @@ impl LastGoodStore {
                 .map_err(LastGoodError::Io)?
                 .ok_or(LastGoodError::OtherProvider)
         };
-        match tokio::time::timeout(UPGRADE_TIMEOUT, tokio::task::spawn_blocking(prepare)).await {
+        match tokio::time::timeout(UPGRADE_TIMEOUT, tasks::spawn_blocking(prepare)).await {
             Ok(Ok(outcome)) => outcome,
             _ => Err(LastGoodError::Timeout),
         }
@@ -146,7 +146,7 @@ impl LastGoodStore {
         if local_update(&state).is_none() {
             return Ok(());
         }
-        tokio::task::spawn_blocking(move || self.save_blocking(&state).map(drop)).await?
+        tasks::spawn_blocking(move || self.save_blocking(&state).map(drop)).await?
     }
 
     /// Returns the directory, or `None` if there is nothing to store. Blocks.

@@ -166,7 +166,7 @@ impl SharedInformers {
                 let versions = Arc::clone(&self.versions);
                 let (api, query, cache) = (Arc::clone(api), query.clone(), Arc::clone(&cache));
                 let requests = Arc::clone(&relist_requests);
-                Some(tokio::spawn(list_and_watch(api, query, cache, versions, requests)))
+                Some(tasks::spawn(list_and_watch(api, query, cache, versions, requests)))
             }
             None => {
                 // Selectors and namespaces only apply to an API server. All objects in a manifest

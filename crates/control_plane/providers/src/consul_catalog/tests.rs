@@ -102,10 +102,10 @@ impl Agent {
         let (health, receiver) = watch::channel((1, json!([])));
         let agent = Arc::new(Self { services, health: receiver, asked: Mutex::default() });
         let answering = Arc::clone(&agent);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let agent = Arc::clone(&answering);
-                tokio::spawn(async move { agent.answer(stream).await });
+                tasks::spawn(async move { agent.answer(stream).await });
             }
         });
         let endpoint = ConsulCatalogEndpoint { address, ..ConsulCatalogEndpoint::default() };

@@ -36,7 +36,7 @@ pub(super) type EventQueue = Receiver<(Event, Instant)>;
 /// and the next list must come after all of them.
 pub(super) fn read_in_background(mut stream: ResponseStream) -> EventQueue {
     let (sender, queue) = mpsc::channel(QUEUED_EVENTS_MAX);
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         loop {
             let line = tokio::select! {
                 line = stream.next_line() => line,

@@ -315,7 +315,7 @@ async fn handshake(
     let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
     let greeting = MultiplexedConnection::new_with_config(login, stream, config);
     let (connection, driver) = within_timeout(greeting).await??;
-    Ok((connection, tokio::spawn(driver)))
+    Ok((connection, tasks::spawn(driver)))
 }
 
 async fn responds_to_ping(notices: &mut PubSub) -> bool {
@@ -425,7 +425,7 @@ mod tests {
         for reply in ["", "+PONG\r\n"] {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
             nodes.push(listener.local_addr().expect("an address").to_string());
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 while let Ok((mut stream, _)) = listener.accept().await {
                     stream.read_exact(&mut [0; 14]).await.expect("a PING");
                     stream.write_all(reply.as_bytes()).await.expect("a connection");

@@ -257,7 +257,7 @@ mod tests {
         let port = ReservedPort::reserve().expect("a free port");
         let socket = UdpSocket::bind(port.address()).await.expect("a UDP port");
         let listener = TcpListener::bind(port.address()).await.expect("a TCP port");
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let mut packet = [0; 512];
             while let Ok((length, client)) = socket.recv_from(&mut packet).await {
                 let query = &packet[..length];
@@ -268,7 +268,7 @@ mod tests {
                 }
             }
         });
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let (mut stream, _) = listener.accept().await.ok()?;
             let mut query = vec![0; stream.read_u16().await.ok()?.into()];
             stream.read_exact(&mut query).await.ok()?;

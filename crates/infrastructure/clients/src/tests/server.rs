@@ -73,10 +73,10 @@ impl Server {
         let address = listener.local_addr().expect("an address");
         let connections = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&connections);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 count.fetch_add(1, Ordering::Relaxed);
-                tokio::spawn(serve(stream));
+                tasks::spawn(serve(stream));
             }
         });
         Self { address, connections }
@@ -91,9 +91,9 @@ impl Server {
 pub(super) fn serve_unix() -> PathBuf {
     let path = temporary_path();
     let listener = UnixListener::bind(&path).expect("a socket");
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(speak(stream, false));
+            tasks::spawn(speak(stream, false));
         }
     });
     path

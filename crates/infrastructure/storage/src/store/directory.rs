@@ -216,7 +216,7 @@ impl DirectoryStore {
         let store = self.clone();
         Box::pin(async move {
             let root = Arc::clone(&store.root);
-            let done = tokio::task::spawn_blocking(move || work(store)).await;
+            let done = tasks::spawn_blocking(move || work(store)).await;
             done.unwrap_or_else(|error| Err(io_error_at(&root)(io::Error::other(error))))
         })
     }
@@ -254,7 +254,7 @@ impl Store for DirectoryStore {
 
     fn watch(&self, prefix: &str) -> mpsc::Receiver<StoreEvent> {
         let (sender, receiver) = mpsc::channel(WATCH_CAPACITY);
-        tokio::spawn(report_changes(self.clone(), prefix.to_owned(), sender));
+        tasks::spawn(report_changes(self.clone(), prefix.to_owned(), sender));
         receiver
     }
 }

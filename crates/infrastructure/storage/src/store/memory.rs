@@ -101,7 +101,7 @@ impl Store for MemoryStore {
         let (sender, receiver) = mpsc::channel(WATCH_CAPACITY);
         let mut revision = self.0.revision.subscribe();
         let (store, prefix) = (self.clone(), prefix.to_owned());
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             revision.mark_unchanged();
             let mut known = store.list_objects(&prefix);
             let mut next = vec![StoreEvent::All(known.clone())];

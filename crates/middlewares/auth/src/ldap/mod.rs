@@ -101,7 +101,9 @@ impl LdapClient {
             let mut checks = tokio::task::JoinSet::new();
             for index in 0..inner.servers.len() {
                 let inner = Arc::clone(&inner);
-                checks.spawn(async move { inner.servers[index].check(&inner.settings).await });
+                checks.spawn(tasks::boxed(async move {
+                    inner.servers[index].check(&inner.settings).await
+                }));
             }
             let mut result = Err(server_error("missing url"));
             while result.is_err()

@@ -54,7 +54,7 @@ pub(crate) async fn run_in_turn<T: Send + 'static>(
     job: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     // The job owns the turn, because a client disconnect does not stop it.
-    let job = tokio::task::spawn_blocking(move || {
+    let job = tasks::spawn_blocking(move || {
         let _turn = turn;
         job()
     });

@@ -185,7 +185,7 @@ impl Wasm {
 /// Instantiates a guest off the workers, because some embed a runtime that is slow to start.
 async fn instantiate_off_worker(guest: &Arc<Guest>) -> Result<Instance, GuestError> {
     let guest = Arc::clone(guest);
-    let begun = tokio::task::spawn_blocking(move || guest.instantiate()).await;
+    let begun = tasks::spawn_blocking(move || guest.instantiate()).await;
     begun.unwrap_or_else(|error| Err(GuestError::Trap(wasmi::Error::new(error.to_string()))))
 }
 

@@ -35,7 +35,7 @@ async fn submit(destination: &EmailDestination, message: &MessageView) -> Result
     let mut connection = await_reply(connect(destination)).await??;
     let result = transfer(&mut connection, &email, message).await;
     // The server may have the message, so a failure here must not cause a retry.
-    tokio::spawn(async move { timeout(QUIT_TIMEOUT, connection.abort()).await });
+    tasks::spawn(async move { timeout(QUIT_TIMEOUT, connection.abort()).await });
     result
 }
 

@@ -73,7 +73,7 @@ async fn load_tls(ca: &str) -> Result<Option<clients::ClientTlsConfig>, String> 
         return Ok(None);
     }
     let tls = ClientTls { ca: ca.to_owned(), ..ClientTls::default() };
-    let loaded = tokio::task::spawn_blocking(move || clients::load_tls_config(&tls)).await;
+    let loaded = tasks::spawn_blocking(move || clients::load_tls_config(&tls)).await;
     loaded.map_err(|error| error.to_string())?.map(Some).map_err(|error| error.to_string())
 }
 

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use tasks::spawn_blocking;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use self::difference::NodeDifferences;
 use self::tracker::{LagReport, LagTracker, OtherNodes};

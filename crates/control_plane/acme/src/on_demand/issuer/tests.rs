@@ -74,7 +74,7 @@ async fn delayed_renewals_leave_room_for_others_and_for_new_hostnames() {
 async fn start_empty_resolver(folder: &TempDir) -> String {
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
     let address = socket.local_addr().expect("an address");
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let mut message = [0; 512];
         while let Ok((length, client)) = socket.recv_from(&mut message).await {
             // This flag turns a query into a response.

@@ -54,7 +54,7 @@ async fn serve_tls(alpn: &[&str], http2_status: u16, http1_status: u16) -> Socke
     let acceptor = TlsAcceptor::from(config);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("a bound socket");
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
             if stream.get_ref().1.alpn_protocol() != Some(b"h2") {

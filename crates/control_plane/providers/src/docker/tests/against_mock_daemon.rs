@@ -37,7 +37,7 @@ impl StandIn {
         let containers = Arc::new(Mutex::new(containers));
         let (events, _) = broadcast::channel(1024);
         let (listed, sender) = (Arc::clone(&containers), events.clone());
-        let server = tokio::spawn(async move {
+        let server = tasks::spawn(async move {
             // They end with the server, as they do with the daemon.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
