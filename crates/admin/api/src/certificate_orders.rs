@@ -13,6 +13,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use site_status::Verdict;
 use tokio::sync::watch;
+use util::CompactSort;
 
 use crate::list_query::ListQuery;
 use crate::views::certificates::{CertificateEntry, CertificateView};
@@ -80,7 +81,7 @@ impl CertificateOrders {
         all.extend(others.unwrap_or_default());
         all.retain(|state| domain.is_empty() || state.covers(domain.trim_end_matches('.')));
         if query.sort_by == "status" {
-            all.sort_by_key(|state| matches!(state.progress, IssuanceStatus::Valid { .. }));
+            all.compact_sort_by_key(|state| matches!(state.progress, IssuanceStatus::Valid { .. }));
         }
         all.retain(|state| state.names.iter().any(|name| query.matches_name(name)));
         all

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::num::{IntErrorKind, ParseIntError};
 
 use config::dynamic::ObjectMap;
+use util::CompactSort;
 use util::percent;
 
 /// An object and its name.
@@ -205,7 +206,7 @@ impl ListQuery {
 
     /// Sorts in the requested direction.
     pub(crate) fn sort<T>(&self, items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
-        items.sort_by(|a, b| match self.direction {
+        items.compact_sort_by(|a, b| match self.direction {
             SortDirection::Ascending => compare(a, b),
             SortDirection::Descending => compare(b, a),
         });

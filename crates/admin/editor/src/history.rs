@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::{DirectoryStore, Store, StoredObject, WriteCondition};
 use tokio::runtime::Handle;
+use util::CompactSort;
 
 pub(crate) use self::description::Description;
 use self::migrations::RebuiltDiffs;
@@ -149,7 +150,9 @@ impl EditHistory {
             Some(shared) => shared.list(detail),
             None => self.local_entries()?,
         };
-        entries.sort_by(|one, other| (other.number, &other.node).cmp(&(one.number, &one.node)));
+        entries.compact_sort_by(|one, other| {
+            (other.number, &other.node).cmp(&(one.number, &one.node))
+        });
         Ok(entries)
     }
 
@@ -287,7 +290,7 @@ impl EditHistory {
         let imported = imported.and_then(|it| it.value.as_u64()).unwrap_or_default();
         let mut entries = self.local_entries()?;
         entries.retain(|entry| entry.number > imported);
-        entries.sort_by_key(|entry| entry.number);
+        entries.compact_sort_by_key(|entry| entry.number);
         Ok(entries)
     }
 

@@ -14,6 +14,7 @@ use replication::WriteError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use settings::{EntryChange, Section, SettingsError, SettingsStore};
+use util::CompactSort;
 
 use crate::Editor;
 use crate::accounts::parse_body;
@@ -123,8 +124,9 @@ impl Editor {
         let configuration = Arc::clone(&self.state.borrow().static_configuration);
         let mut resolvers = Vec::from_iter(&configuration.certificates_resolvers);
         // The first is the default for new sites.
-        resolvers
-            .sort_by_key(|(_, resolver)| (resolver.local.is_some(), resolver.is_from_dashboard()));
+        resolvers.compact_sort_by_key(|(_, resolver)| {
+            (resolver.local.is_some(), resolver.is_from_dashboard())
+        });
         me["resolvers"] = resolvers.iter().map(|it| it.0.as_str()).collect();
         resolvers.retain(|(_, it)| it.acme.as_ref().is_some_and(|it| it.dns_challenge.is_some()));
         me["dnsResolvers"] = resolvers.iter().map(|it| it.0.as_str()).collect();

@@ -9,6 +9,7 @@ use config::parse::FileFormat;
 use config::provider_files::is_config_file;
 use config::static_config::StaticConfiguration;
 use providers::FileProvider;
+use util::CompactSort;
 
 /// The directory of the file provider, with candidates in place of some files.
 pub struct CandidateDirectory {
@@ -115,7 +116,7 @@ impl CandidateDirectory {
         let mut candidates =
             Vec::from_iter(files.iter().filter(|file| self.find_installed(file).is_none()));
         // A name decides before any objects do.
-        candidates.sort_by_key(|file| {
+        candidates.compact_sort_by_key(|file| {
             self.installed.iter().all(|installed| installed.file_name() != file.file_name())
         });
         for candidate in candidates {

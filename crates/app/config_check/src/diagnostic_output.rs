@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use config::{Diagnostic, Severity, diagnostic_codes};
 use config_edit::excerpt::SourceExcerpts;
+use util::CompactSort;
 use util::terminal::push_line;
 
 /// Renders diagnostics with source excerpts, sorted by location. Each starts on a new line with
@@ -24,7 +25,7 @@ pub(crate) fn render_with_links(diagnostics: &[Diagnostic]) -> String {
 
 /// Sorts by location. Diagnostics without one come last.
 pub(crate) fn sort(diagnostics: &mut [Diagnostic]) {
-    diagnostics.sort_by(|one, other| {
+    diagnostics.compact_sort_by(|one, other| {
         let key = |diagnostic: &Diagnostic| diagnostic.place.is_none();
         key(one).cmp(&key(other)).then_with(|| one.place.cmp(&other.place))
     });

@@ -4,6 +4,8 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 
+use util::CompactSort;
+
 use crate::request::{Listener, RequestPayload, TestRequest, is_untrusted, untrusted_ip};
 use crate::response_comparison::ObservedResponse;
 use crate::sample_round_robin;
@@ -26,13 +28,15 @@ pub(crate) fn generate_probes(
     }
     let mut targets: Vec<_> =
         requests.iter().zip(responses).map(|it| (it.0.authority.clone(), it)).collect();
-    targets.sort_by_key(|(_, (ask, response))| probe_priority(ask, response));
+    targets.compact_sort_by_key(|(_, (ask, response))| probe_priority(ask, response));
     let mut tricks = Vec::new();
     for (ask, response) in sample_round_robin(targets, TARGETS_MAX) {
         let HostBaseline { allowed_clients, configured_client_ips: clients, accessible_path } =
             &known[&*ask.authority];
         let mut clients: Vec<IpAddr> = clients.iter().copied().collect();
-        clients.sort_by_key(|ip| (!allowed_clients.contains(&(ask.target().to_owned(), *ip)), *ip));
+        clients.compact_sort_by_key(|ip| {
+            (!allowed_clients.contains(&(ask.target().to_owned(), *ip)), *ip)
+        });
         let fields = inventory.header_names(ask.host());
         let mut neighbors = open_hosts.get(&ask.listener).into_iter().flatten();
         let accessible_host = neighbors.find(|it| **it != ask.authority).copied();
@@ -48,7 +52,7 @@ pub(crate) fn generate_probes(
         };
         tricks.extend((probe_priority(ask, response)..).zip(place.all_probes()));
     }
-    tricks.sort_by_cached_key(|(rank, _)| *rank);
+    tricks.compact_sort_by_key(|(rank, _)| *rank);
     let tricks = tricks.into_iter().map(|(_, trick)| (trick.authority.clone(), trick));
     let (mut tricks, mut seen) = (sample_round_robin(tricks.collect(), PROBES_MAX), HashSet::new());
     tricks.retain(|trick| seen.insert(trick.clone()));

@@ -6,6 +6,7 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use util::CompactSort;
 use util::percent;
 
 /// Returns the URL paths of files and directories, shallow ones first. A large directory
@@ -18,7 +19,7 @@ pub(crate) fn list_url_paths(root: &Path) -> Vec<String> {
     {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
         let mut entries: Vec<_> = entries.take(ENTRIES_MAX).collect();
-        entries.sort_by_key(fs::DirEntry::file_name);
+        entries.compact_sort_by_key(fs::DirEntry::file_name);
         let mut extensions = BTreeSet::new();
         for (index, entry) in entries.iter().enumerate() {
             let path = format!("{prefix}{}", percent::encode(entry.file_name().as_bytes()));

@@ -54,6 +54,7 @@ use config::static_config::StaticConfiguration;
 use explain::ExplainRequest;
 use import::{ImportResult, LineOutcome, SourceFiles, SourceFormat};
 use serde::{Deserialize, Serialize};
+use util::CompactSort;
 
 use self::bypasses::BypassDetector;
 use self::raw_client::send_concurrently;
@@ -375,7 +376,7 @@ fn summarize(
                 .filter(|_| !opens),
         });
     }
-    proof.differences.sort_by_key(|difference| !difference.opens);
+    proof.differences.compact_sort_by_key(|difference| !difference.opens);
     proof
 }
 

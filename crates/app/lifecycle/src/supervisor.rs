@@ -17,6 +17,7 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, socketpair};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
 use system::ProcessInfo;
 use tokio::signal::unix::{SignalKind, signal};
+use util::CompactSort;
 
 use crate::binary_upgrade::Executable;
 use crate::pending_signals::PendingSignals;
@@ -305,7 +306,7 @@ fn child_pids(parent: Pid) -> Vec<Pid> {
     let is_child =
         |other: &ProcessInfo| other.name == own.name && other.parent_pid == raw_pid(parent);
     let mut found: Vec<_> = system::list_processes().into_iter().filter(is_child).collect();
-    found.sort_by_key(|child| child.is_zombie);
+    found.compact_sort_by_key(|child| child.is_zombie);
     found.iter().filter_map(|child| Pid::from_raw(child.pid)).collect()
 }
 

@@ -16,7 +16,8 @@ pub trait CompactSort<T> {
 
 impl<T> CompactSort<T> for [T] {
     fn compact_sort_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
-        let order = sorted_positions(self.len(), &mut |one, other| compare(&self[one], &self[other]));
+        let order =
+            sorted_positions(self.len(), &mut |one, other| compare(&self[one], &self[other]));
         arrange(order, &mut |one, other| self.swap(one, other));
     }
 
@@ -32,7 +33,10 @@ impl<T> CompactSort<T> for [T] {
 }
 
 #[inline(never)]
-fn sorted_positions(length: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
+fn sorted_positions(
+    length: usize,
+    compare: &mut dyn FnMut(usize, usize) -> Ordering,
+) -> Vec<usize> {
     let mut positions = Vec::from_iter(0..length);
     positions.sort_by(|one, other| compare(*one, *other));
     positions

@@ -5,6 +5,7 @@
 
 mod backoff;
 mod byte_size;
+mod compact_sort;
 pub mod hex;
 pub mod html;
 mod http_syntax;
@@ -27,6 +28,7 @@ pub mod url_path;
 
 pub use backoff::{Backoff, with_jitter};
 pub use byte_size::parse_byte_size;
+pub use compact_sort::CompactSort;
 pub use http_syntax::{
     header_value, is_loopback_host, is_token_byte, join_host_port, version_text,
 };

@@ -10,6 +10,7 @@ use serde_json::Value;
 use storage::store::DirectoryStore;
 use tokio::sync::{Notify, watch};
 use twox_hash::XxHash64;
+use util::CompactSort;
 use util::unix_seconds;
 
 use crate::NodeSettings;
@@ -325,7 +326,7 @@ impl Membership {
         nodes.extend(
             silent.map(|(name, it, _)| down_node(Role::Data, name, &it.address, &it.version)),
         );
-        nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        nodes.compact_sort_by(|one, other| one.name.cmp(&other.name));
         nodes
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
+use util::CompactSort;
 
 use crate::member_records::{Member, MemberDirectory, Role};
 use crate::membership::NodeHello;
@@ -145,7 +146,7 @@ impl PeerTable {
         if !peers.iter().any(|peer| peer.is_local(&self.local_hello) && peer.is_alive()) {
             peers.push(self.local_peer());
         }
-        peers[seed_count..].sort_by(|one, other| one.address.cmp(&other.address));
+        peers[seed_count..].compact_sort_by(|one, other| one.address.cmp(&other.address));
         self.peers = peers;
     }
 

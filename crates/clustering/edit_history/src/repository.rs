@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures_util::{StreamExt, stream};
 use replication::{PendingWrite, Record, ReplicatedStore, Update, WriteError};
 use serde_json::json;
+use util::CompactSort;
 
 use crate::blobs::{Blobs, Missing, blob_key};
 use crate::rebase::{RevisionBuilder, merge_forks};
@@ -127,7 +128,7 @@ impl Repository {
                 Err(_) => drop(incomplete.insert(id.clone())),
             }
         }
-        forks.sort_by_cached_key(|fork| Reverse(fork.rank()));
+        forks.compact_sort_by_key(|fork| Reverse(fork.rank()));
         let mut revision = forks.remove(0);
         for fork in forks {
             match self.join(&revision, &fork).await {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use util::CompactSort;
 
 /// Identifies a write by its process and its version. An odd process ID marks a write of an earlier
 /// release, which any higher version replaces.
@@ -55,7 +56,7 @@ impl Register {
             // Only malformed records replace each other.
             writes = self.writes.iter().chain(&other.writes).cloned().collect();
         }
-        writes.sort_by_cached_key(|write| (write.id, write.node.clone(), write.value.to_string()));
+        writes.compact_sort_by_key(|write| (write.id, write.node.clone(), write.value.to_string()));
         writes.dedup_by_key(|write| write.id);
         self.writes = writes;
         other

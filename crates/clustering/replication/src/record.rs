@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use twox_hash::XxHash64;
+use util::CompactSort;
 
 use crate::causality::{Register, Write, WriteId};
 use crate::kinds::{MergeRule, kind_of};
@@ -142,7 +143,7 @@ impl Record {
 
     fn from_register(key: String, Register { mut writes, version_vector: seen }: Register) -> Self {
         let rank = kind_of(&key).rank;
-        writes.sort_by(|one, other| {
+        writes.compact_sort_by(|one, other| {
             let by_rank = rank(&one.value).cmp(&rank(&other.value));
             by_rank.then_with(|| {
                 (one.version_sort_key(), one.id).cmp(&(other.version_sort_key(), other.id))

@@ -1,6 +1,7 @@
 //! The external addresses of Ferrovia, to publish in object statuses.
 
 use serde_json::{Value, json};
+use util::CompactSort;
 
 use crate::object_store::{ClusterView, Kind, ServicePortRef};
 
@@ -61,7 +62,7 @@ pub(crate) fn own_service(view: &ClusterView<'_>) -> Option<(String, String)> {
         service.is_some_and(|service| service.kind == "LoadBalancer")
     };
     let mut services: Vec<&String> = services.collect();
-    services.sort_by_key(|name| (!is_published(name), *name));
+    services.compact_sort_by_key(|name| (!is_published(name), *name));
     services.first().map(|name| (namespace.clone(), (*name).clone()))
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use util::Backoff;
+use util::CompactSort;
 
 use crate::api::ApiVersions;
 use crate::object_store::{ClusterState, Kind, Object, object_id, object_key};
@@ -78,7 +79,7 @@ impl DesiredStatus {
                 });
                 let mut all: Vec<Value> = stay.chain(entries).cloned().collect();
                 // Controllers that each move their entries to the end would never stop writing.
-                all.sort_by_cached_key(|entry| {
+                all.compact_sort_by_key(|entry| {
                     known.clone().position(|it| is_same_item(entry, it)).unwrap_or(usize::MAX)
                 });
                 Map::from_iter([((*list_field).to_owned(), Value::Array(all))])

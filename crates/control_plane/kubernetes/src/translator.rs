@@ -11,6 +11,7 @@ use config::dynamic::{
 use config::{Diagnostic, SourceLocation};
 use foldhash::{HashMap, HashMapExt};
 use provider_api::{ConfigFragment, EntryPointsByName, FAIL_CLOSED_SERVICE, FailedInstance};
+use util::CompactSort;
 
 use crate::managed_objects::ManagedObject;
 use crate::object_store::{ClusterState, ClusterView, DependencyKey, DependencySet, Kind, Object};
@@ -278,7 +279,7 @@ impl<T: Translator> TranslationCache<T> {
             translation.shortages.failed_instances(name, &translation.content)
         });
         let mut failed = Vec::from_iter(failed);
-        failed.sort_by(|one, other| one.name.cmp(&other.name));
+        failed.compact_sort_by(|one, other| one.name.cmp(&other.name));
         failed
     }
 

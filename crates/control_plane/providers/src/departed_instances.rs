@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::decode_dynamic::DecodedConfig;
 use provider_api::{FailedInstance, InstanceFailure, UnmergedProviderConfig};
+use util::CompactSort;
 
 /// Instances by ID. `T` is what the provider needs for a query.
 #[derive(Clone, Default)]
@@ -75,7 +76,7 @@ impl<T> DepartedInstances<T> {
         query: impl AsyncFn(&T) -> Departure,
     ) -> Vec<FailedInstance> {
         let mut pending = Vec::from_iter(self.departed.iter_mut());
-        pending.sort_by_key(|(_, instance)| instance.failure.is_some());
+        pending.compact_sort_by_key(|(_, instance)| instance.failure.is_some());
         let mut deliberate = Vec::new();
         let queries = async {
             for (id, instance) in pending {

@@ -2,6 +2,7 @@
 
 use config_check::diagnostic_output::pluralize;
 use serde_json::Value;
+use util::CompactSort;
 use util::terminal::escape_line;
 use util::url::UrlParts;
 
@@ -36,7 +37,7 @@ fn server_table(report: &Value) -> Option<String> {
     let rank =
         |server: &Value| timings.iter().position(|it| is_same_url(&it["server"], &server["url"]));
     let mut servers = items(&report["servers"]).to_vec();
-    servers.sort_by_key(|server| rank(server).unwrap_or(usize::MAX));
+    servers.compact_sort_by_key(|server| rank(server).unwrap_or(usize::MAX));
     let head = [
         "SERVER",
         "SERVICE",

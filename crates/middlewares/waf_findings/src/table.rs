@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
+use util::CompactSort;
 
 use crate::Finding;
 
@@ -60,7 +61,7 @@ impl FindingsTable {
         self.since = self.since.into_iter().chain(other.since).min();
         self.requests = self.requests.saturating_add(other.requests);
         self.refused = self.refused.saturating_add(other.refused);
-        other.findings.sort_by_key(|it| it.last);
+        other.findings.compact_sort_by_key(|it| it.last);
         other.findings.into_iter().for_each(|finding| self.add(vec![finding]));
     }
 
@@ -83,7 +84,7 @@ impl FindingsTable {
     fn evict(&mut self, count: usize, now: u64) {
         let mut shares: HashMap<IpAddr, usize> = HashMap::new();
         self.findings.iter().for_each(|it| *shares.entry(it.sample.client).or_default() += 1);
-        self.findings.sort_by_key(|it| it.first);
+        self.findings.compact_sort_by_key(|it| it.first);
         let half = self.findings.len() / 2;
         let mut seen: HashMap<IpAddr, usize> = HashMap::new();
         let ranked = self.findings.drain(..).enumerate().map(|(age, finding)| {
@@ -94,9 +95,9 @@ impl FindingsTable {
             ((!is_stale, !is_flood, age < half, finding.count, finding.last), finding)
         });
         let mut ranked: Vec<_> = ranked.collect();
-        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.compact_sort_by_key(|(rank, _)| *rank);
         self.findings.extend(ranked.into_iter().skip(count).map(|(_, finding)| finding));
-        self.findings.sort_by(|one, other| one.key.cmp(&other.key));
+        self.findings.compact_sort_by(|one, other| one.key.cmp(&other.key));
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use util::CompactSort;
+
 use crate::secrets::{self, MASK};
 
 /// A variable such as `ARGS:q`.
@@ -83,7 +85,7 @@ fn wildcards(name: &[u8]) -> Vec<(Range<usize>, String)> {
     let indexes = secrets::find_runs(name, u8::is_ascii_digit).filter(is_index);
     let mut all: Vec<_> = indexes.map(|run| (run, r"\d+".to_owned())).collect();
     all.extend(tokens.iter().map(|run| (run.clone(), format!(r"[\w-]{{{}}}", run.len()))));
-    all.sort_by_key(|(run, _)| run.start);
+    all.compact_sort_by_key(|(run, _)| run.start);
     all
 }
 

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
+use util::CompactSort;
 
 use crate::message::Message;
 use crate::observation::{AlertKey, Problem};
@@ -33,7 +34,7 @@ struct LedgerRecord {
 impl From<LedgerRecord> for Ledger {
     fn from(LedgerRecord { mut alerts, parts, messages, evicted }: LedgerRecord) -> Self {
         alerts.extend(parts);
-        alerts.sort_by(|one, other| one.key.cmp(&other.key));
+        alerts.compact_sort_by(|one, other| one.key.cmp(&other.key));
         Self { alerts, messages, evicted }
     }
 }
@@ -131,13 +132,13 @@ impl Ledger {
             self.evicted = oldest.id;
         }
         // Open alerts exceed the limit only after a merge, and are then raised again.
-        self.alerts.sort_by_key(|it| Reverse((it.is_open, it.message)));
+        self.alerts.compact_sort_by_key(|it| Reverse((it.is_open, it.message)));
         let (mut bytes, oldest) = (0, self.last_id().saturating_sub(RESOLVED_TTL_MILLIS));
         self.alerts.retain(|it| {
             bytes += json_bytes(it) + 1;
             bytes <= ALERT_BYTES_MAX && (it.is_open || it.message >= oldest)
         });
-        self.alerts.sort_by(|one, other| one.key.cmp(&other.key));
+        self.alerts.compact_sort_by(|one, other| one.key.cmp(&other.key));
     }
 }
 

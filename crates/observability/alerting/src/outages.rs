@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use replication::ReplicatedStore;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use util::CompactSort;
 
 use crate::ledger::json_bytes;
 use crate::observation::{AlertKey, Condition, Extent, Observations, single_line};
@@ -101,7 +102,7 @@ pub(crate) fn load(store: &ReplicatedStore) -> Vec<Outage> {
 }
 
 fn evict(outages: &mut Vec<Outage>) {
-    outages.sort_by_key(|outage| std::cmp::Reverse((outage.end.is_none(), outage.start)));
+    outages.compact_sort_by_key(|outage| std::cmp::Reverse((outage.end.is_none(), outage.start)));
     let mut counts = BTreeMap::<String, usize>::new();
     outages.retain(|outage| {
         *counts.entry(outage.site.clone()).and_modify(|count| *count += 1).or_insert(1)

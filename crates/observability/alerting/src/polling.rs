@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use replication::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use util::CompactSort;
 
 use crate::ledger::{Ledger, StoredAlert, json_bytes};
 use crate::observation::{
@@ -102,9 +103,9 @@ pub(crate) fn encode_reply(mut report: LocalReport, open: &[AlertKey], bytes_max
     let (open, mut bytes) = (BTreeSet::from_iter(open), json_bytes(&report.conditions) + 48);
     // The cause of an open outage may have changed.
     report.problems.retain(|(key, _)| key.is_outage() || !open.contains(key));
-    report
-        .problems
-        .sort_by_key(|(key, _)| (open.contains(key), key.kind == AlertKind::Site, key.extent));
+    report.problems.compact_sort_by_key(|(key, _)| {
+        (open.contains(key), key.kind == AlertKind::Site, key.extent)
+    });
     let fits = |problem: &&(AlertKey, Problem)| {
         bytes += json_bytes(problem) + 1;
         bytes <= bytes_max

@@ -1,5 +1,7 @@
 //! Decides whether one server keeps failing visitors while its siblings work.
 
+use util::CompactSort;
+
 use crate::rule::persistence_ms;
 use crate::visitor_log::{Class, Sample, is_widespread};
 use crate::visitor_signal::{
@@ -128,14 +130,14 @@ fn retain_comparable(own: &mut Vec<Sample>, others: &mut Vec<Sample>) {
     let failed =
         Vec::from_iter(own.iter().filter(|it| it.is_failure()).map(|it| it.request.pattern));
     own.retain(|it| it.class != Class::Weak || failed.contains(&it.request.pattern));
-    own.sort_by_key(|sample| sample.started_ms);
+    own.compact_sort_by_key(|sample| sample.started_ms);
 
     others.retain(|it| {
         it.class == Class::Success
             || it.class == Class::Regression
             || failed.contains(&it.request.pattern)
     });
-    others.sort_by_key(|sample| sample.server);
+    others.compact_sort_by_key(|sample| sample.server);
     let by_server = others.chunk_by(|one, next| one.server == next.server);
     *others = by_server
         .filter(|all| failure_percent(all.iter()) < TOTAL_PERCENT)

@@ -1,5 +1,7 @@
 //! Weighs the requests of a time window.
 
+use util::CompactSort;
+
 use crate::visitor_log::{Class, Sample, is_widespread};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,7 +42,7 @@ pub(crate) fn weigh(all: &[Sample], context: &Context) -> VisitorSignal {
     let Some(last_failure_ms) = failures.map(|sample| sample.ended_ms).max() else {
         return if samples.is_empty() { VisitorSignal::Silent } else { VisitorSignal::Working };
     };
-    samples.sort_by_key(|sample| sample.started_ms);
+    samples.compact_sort_by_key(|sample| sample.started_ms);
     let episode = Window(latest_episode(&samples, if context.was_failing { 3 } else { 2 }));
     let recent = episode.recent(last_failure_ms);
     let silence_ms = context.now_ms.saturating_sub(last_failure_ms);
@@ -163,7 +165,7 @@ impl<'a> Window<'a> {
         let mut meanwhile = Vec::from_iter(
             all.iter().filter(|it| it.started_ms >= self.0[0].started_ms && !it.is_counterexample),
         );
-        meanwhile.sort_by_key(|sample| sample.server);
+        meanwhile.compact_sort_by_key(|sample| sample.server);
         let works = |own: &&[&Sample]| {
             let pages =
                 own.iter().copied().filter(|it| !matches!(it.class, Class::Weak | Class::BadUrl));

@@ -13,6 +13,7 @@ use control::{ControlPlaneState, ManagedCertificateStatus};
 use routing::compile::ObjectStatus;
 use routing::{Service, provider_of};
 use telemetry::traffic::{TrafficRates, TrafficScope, TrafficStats};
+use util::CompactSort;
 
 use crate::access::SiteAccess;
 use crate::certificate::{CertificateStatus, CertificateVerdicts};
@@ -155,7 +156,7 @@ impl<'a> StatusEvaluator<'a> {
     fn site_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
         let mut all =
             Vec::from_iter(site.routers.iter().flat_map(|it| self.route_verdicts(it, site)));
-        all.sort_by_key(|it| it.code != Code::RequestsMaintenance);
+        all.compact_sort_by_key(|it| it.code != Code::RequestsMaintenance);
         all
     }
 
@@ -265,7 +266,9 @@ impl<'a> StatusEvaluator<'a> {
                 )));
             }
         }
-        all.sort_by_key(|it| (it.code != Code::UpstreamCrashed, it.code == Code::TlsFailed));
+        all.compact_sort_by_key(|it| {
+            (it.code != Code::UpstreamCrashed, it.code == Code::TlsFailed)
+        });
         all
     }
 

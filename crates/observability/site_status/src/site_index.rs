@@ -10,6 +10,7 @@ use control::ControlPlaneState;
 use control::sites::{SiteDefinition, SiteReader, is_marked_monitored};
 use routing::compile::{RouterInfo, RuntimeStatus};
 use routing::{provider_of, qualify};
+use util::CompactSort;
 
 use crate::configuration::ConfigurationProblems;
 use crate::failed_instances::FailedInstances;
@@ -73,9 +74,9 @@ impl SiteIndex {
             }
             routers.push(router);
         }
-        routers.sort_by(|one, other| one.name.cmp(&other.name));
+        routers.compact_sort_by(|one, other| one.name.cmp(&other.name));
         let sites = by_hostname.into_iter().map(|(hostname, mut routers)| {
-            routers.sort_by_key(|router| router.main_router_rank());
+            routers.compact_sort_by_key(|router| router.main_router_rank());
             let check = checks.get(&hostname).cloned().map(Box::new);
             let is_monitored = (check.is_some() || checks.contains_key(ALL_SITES))
                 && monitored_sites(state) != MonitoredSites::None

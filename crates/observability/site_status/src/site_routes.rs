@@ -12,6 +12,7 @@ use exchange::Stage;
 use routing::layer4::ConnectionRouteMatch;
 use routing::rule::{ExampleRequest, ExampleRequestValues, Rule, TcpConnectionView};
 use routing::{EntryPointRoutes, Route, RouteTarget, RouterIndex, provider_of};
+use util::CompactSort;
 
 use crate::access::{SiteAccess, redirects_to_https};
 use crate::code::Code;
@@ -86,7 +87,7 @@ impl SiteRoutes {
             [true, false].map(|is_tls| Listener { name, routes, is_tls, host })
         });
         let mut listeners = Vec::from_iter(listeners.filter(|it| it.index().may_match_host(host)));
-        listeners.sort_by_key(|it| (!it.is_usual(state), it.name));
+        listeners.compact_sort_by_key(|it| (!it.is_usual(state), it.name));
         let own: HashSet<&str> = routers.iter().map(|it| &*it.root_router).collect();
         for router in routers {
             routes.add_router(state, router, &listeners, &own);

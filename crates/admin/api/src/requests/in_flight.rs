@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use telemetry::saturation::InFlightRequest;
+use util::CompactSort;
 
 use super::reader::Reader;
 use super::view::redacted_server_url;
@@ -58,7 +59,7 @@ pub(super) fn prepare(requests: &mut Vec<InFlightView>, node: Option<&str>, read
 
 /// Requests that wait come first, because healthy streams would otherwise hide them.
 pub(super) fn keep_oldest(requests: &mut Vec<InFlightView>) {
-    requests.sort_by_key(|request| (request.status.is_some(), Reverse(request.age)));
+    requests.compact_sort_by_key(|request| (request.status.is_some(), Reverse(request.age)));
     let waiting_count = requests.partition_point(|request| request.status.is_none());
     requests.truncate(waiting_count + LISTED_MAX);
     requests.drain(LISTED_MAX.min(waiting_count)..waiting_count);

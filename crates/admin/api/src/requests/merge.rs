@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use util::CompactSort;
+
 use super::in_flight;
 use super::query::{RequestOrder, RequestQuery};
 use super::reader::Reader;
@@ -37,14 +39,16 @@ pub(super) fn merge(
             let time = replies.to_local_time(ended_at(&request), report.time);
             requests.push((time, request.received_from(node, reader)));
         }
-        requests.sort_by_key(|(time, _)| Reverse(*time));
+        requests.compact_sort_by_key(|(time, _)| Reverse(*time));
         match order {
             RequestOrder::Time => {}
             RequestOrder::Duration => {
-                requests.sort_by(|(_, one), (_, other)| other.duration.total_cmp(&one.duration));
+                requests.compact_sort_by(|(_, one), (_, other)| {
+                    other.duration.total_cmp(&one.duration)
+                });
             }
             RequestOrder::Server => {
-                requests.sort_by_cached_key(|(_, it)| (it.server.is_none(), it.server.clone()));
+                requests.compact_sort_by_key(|(_, it)| (it.server.is_none(), it.server.clone()));
             }
         }
         requests.truncate(limit);
@@ -104,7 +108,7 @@ impl<K: Ord> TopListView<K> {
             *sum = sum.saturating_add(count);
         }
         self.items.extend(counts.into_iter().map(|(key, count)| TopItem { key, count }));
-        self.items.sort_by_key(|item| Reverse(item.count));
+        self.items.compact_sort_by_key(|item| Reverse(item.count));
         self.items.truncate(TOP_ITEMS_MAX);
     }
 }

@@ -17,6 +17,7 @@ use http::StatusCode;
 use http::header::CACHE_CONTROL;
 use request_log::{RequestLog, Search};
 use routing::compile::RuntimeStatus;
+use util::CompactSort;
 
 use self::in_flight::InFlightView;
 pub(crate) use self::query::parse_hostname;
@@ -68,8 +69,8 @@ impl RequestSearch {
         let mut requests = Vec::from_iter(search.requests());
         match query.order {
             RequestOrder::Time => {}
-            RequestOrder::Duration => requests.sort_by_key(|it| Reverse(it.entry.duration)),
-            RequestOrder::Server => requests.sort_by_cached_key(|it| {
+            RequestOrder::Duration => requests.compact_sort_by_key(|it| Reverse(it.entry.duration)),
+            RequestOrder::Server => requests.compact_sort_by_key(|it| {
                 let server = it.route().server.as_deref().map(view::redacted_server_url);
                 (server.is_none(), server)
             }),

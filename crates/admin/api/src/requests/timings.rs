@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use request_log::Timing;
 use serde::{Deserialize, Serialize};
+use util::CompactSort;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -39,7 +40,7 @@ impl<K: Ord> TimingView<K> {
 
     /// Adds up equal items, and keeps the slowest. Without a median, the mean counts.
     pub(super) fn rank(items: &mut Vec<Self>, count_max: usize) {
-        items.sort_by(|one, other| one.key.cmp(&other.key));
+        items.compact_sort_by(|one, other| one.key.cmp(&other.key));
         items.dedup_by(|item, sum| {
             if item.key == sum.key {
                 let share = item.count as f64 / (item.count as f64 + sum.count as f64).max(1.0);
@@ -58,7 +59,7 @@ impl<K: Ord> TimingView<K> {
         });
         let mean = |item: &Self| item.total / item.count.max(1) as f64;
         let time = |item: &Self| item.median_head.unwrap_or_else(|| mean(item));
-        items.sort_by(|one, other| time(other).total_cmp(&time(one)));
+        items.compact_sort_by(|one, other| time(other).total_cmp(&time(one)));
         items.truncate(count_max);
     }
 }

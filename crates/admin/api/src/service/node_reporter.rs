@@ -14,6 +14,7 @@ use site_status::{Observation, State, StatusEvaluator, StatusProbes, is_disabled
 use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use util::CompactSort;
 
 use super::server_reads;
 use crate::cluster_view::Report;
@@ -160,9 +161,9 @@ fn observe<'a>(
     };
     let state = |it: &Observation| it.status.as_ref().map_or(State::Unchecked, |it| it.state);
     all.retain(|(_, it)| names.is_some() || it.rates.requests > 0 || state(it) != State::Unchecked);
-    all.sort_by(|(_, a), (_, b)| {
+    all.compact_sort_by(|(_, a), (_, b)| {
         b.rates.requests_per_second.total_cmp(&a.rates.requests_per_second)
     });
-    all.sort_by_key(|(_, it)| Reverse(state(it).max(State::Unchecked)));
+    all.compact_sort_by_key(|(_, it)| Reverse(state(it).max(State::Unchecked)));
     all
 }

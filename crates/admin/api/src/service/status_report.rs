@@ -8,6 +8,7 @@ use http::StatusCode;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
+use util::CompactSort;
 
 use super::node_reporter::ForwardedRead;
 use super::{ApiService, StateHandlers};
@@ -109,7 +110,7 @@ impl ApiService {
             pages.with_evaluator(Arc::new(replies.observations()), |status| {
                 let routers = status.index.routers.iter().filter(|it| it.alert_subject().is_some());
                 let mut routers = Vec::from_iter(routers.map(|it| RouterSummary::new(status, it)));
-                routers.sort_by_key(|it| std::cmp::Reverse(it.status.state));
+                routers.compact_sort_by_key(|it| std::cmp::Reverse(it.status.state));
                 report.insert("routerCount", &routers.len());
                 routers.truncate(SITES_MAX);
                 report.insert("routers", &routers);
@@ -160,7 +161,7 @@ impl StatusReport {
     pub(super) fn extend(&mut self, other: Self) {
         self.fields.extend(other.fields);
         self.missing_nodes.extend(other.missing_nodes);
-        self.missing_nodes.sort_by(|one, other| one.node.cmp(&other.node));
+        self.missing_nodes.compact_sort_by(|one, other| one.node.cmp(&other.node));
         self.missing_nodes.dedup_by(|one, other| one.node == other.node);
     }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use site_status::{Aspect, Code, ObjectKind, State, StatusEvaluator, Verdict, reachable_balancers};
+use util::CompactSort;
 use waf_findings::{WafStatus, unix_millis};
 
 use crate::cluster_alerts;
@@ -119,13 +120,13 @@ fn merge(mut alerts: Vec<AlertView>, replies: &NodeReplies) -> Vec<AlertView> {
 /// Errors come first. Within a state, a few of each kind lead, so that one kind hides no other.
 fn in_display_order(mut alerts: Vec<AlertView>) -> Vec<AlertView> {
     let mut counts = HashMap::<_, usize>::new();
-    alerts.sort_by_key(|it| Reverse((it.verdict.state, it.site_count)));
+    alerts.compact_sort_by_key(|it| Reverse((it.verdict.state, it.site_count)));
     let (mut first, rest): (Vec<_>, Vec<_>) = alerts.into_iter().partition(|it| {
         *counts.entry(it.verdict.code.clone()).and_modify(|count| *count += 1).or_default()
             < TOP_ALERTS_PER_CODE
     });
     first.extend(rest);
-    first.sort_by_key(|alert| Reverse(alert.verdict.state));
+    first.compact_sort_by_key(|alert| Reverse(alert.verdict.state));
     first
 }
 
@@ -226,7 +227,7 @@ fn collect_problems<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
 fn fold_failing_requests(verdicts: &mut Vec<Arc<Verdict>>) -> Vec<Arc<Verdict>> {
     let mut failing =
         Vec::from_iter(verdicts.extract_if(.., |it| it.code == Code::UpstreamFailing));
-    failing.sort_by_key(|it| Reverse(it.state));
+    failing.compact_sort_by_key(|it| Reverse(it.state));
     let others = failing.split_off(failing.len().min(1));
     if let (Some(worst), Some(other)) = (failing.first_mut(), others.first()) {
         Arc::make_mut(worst).detail.get_or_insert_with(|| other.cause.replace('`', ""));

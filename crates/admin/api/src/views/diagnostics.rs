@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use config::{Diagnostic, diagnostic_codes};
 use config_edit::excerpt::{RenderedDiagnostic, SourceExcerpts};
 use serde::{Deserialize, Serialize};
+use util::CompactSort;
 
 use crate::cluster_view::{NodeNames, NodeReplies, Report};
 use crate::list_query::{ListPage, ListQuery};
@@ -96,7 +97,7 @@ pub(crate) fn list<'a>(
         }
     }
     let mut remote = Vec::from_iter(remote);
-    remote.sort_by_key(|(_, (position, _))| *position);
+    remote.compact_sort_by_key(|(_, (position, _))| *position);
     let local = local.into_iter().map(|it| (Finding::Local(it), Vec::new()));
     let remote = remote.into_iter().map(|(it, (_, nodes))| (Finding::Remote(it), nodes));
     let ListPage { items, next_page, total } = query.paginate(local.chain(remote).collect())?;
@@ -121,7 +122,7 @@ pub(crate) fn report(
     bytes_max: usize,
 ) -> Option<String> {
     let (mut found, mut excerpts) = (find(diagnostics, query), SourceExcerpts::strict());
-    found.sort_by_key(|it| !it.is_error());
+    found.compact_sort_by_key(|it| !it.is_error());
     Report::encode((), found.into_iter().map(|it| excerpts.render_diagnostic(it)), bytes_max)
 }
 

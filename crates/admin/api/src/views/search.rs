@@ -6,6 +6,7 @@ use config::Diagnostic;
 use config::static_config::StaticConfiguration;
 use routing::compile::RuntimeStatus;
 use serde::Serialize;
+use util::CompactSort;
 use waf_findings::WafStatus;
 
 use super::{certificates, services};
@@ -35,7 +36,7 @@ pub(crate) fn find<'a>(
     let mut all = Vec::new();
     let mut add = |some: &mut dyn Iterator<Item = SearchResult<'a>>| {
         let mut some = Vec::from_iter(some);
-        some.sort_by_cached_key(|result| relevance_rank(result, query.search()));
+        some.compact_sort_by_key(|result| relevance_rank(result, query.search()));
         all.extend(some.into_iter().take(RESULTS_PER_KIND_MAX));
     };
     let found = |kind, protocol, name: &'a str, text: &'a str| {

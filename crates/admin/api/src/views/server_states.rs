@@ -11,6 +11,7 @@ use control::ControlPlaneState;
 use routing::{LastFailure, MemberStatus, ServerPool, UsageCounts};
 use serde::{Deserialize, Serialize};
 use site_status::{DrainProgress, ServerSubject, State, Verdict, outranks, parse_time};
+use util::CompactSort;
 
 use super::traffic::format_time;
 use crate::cluster_view::{NodeReplies, Report};
@@ -167,7 +168,9 @@ pub(crate) fn report<'a>(
 ) -> Option<String> {
     let mut all =
         Vec::from_iter(entries.filter(|it| it.matches_search(query)).map(PoolEntry::observe));
-    all.sort_by_key(|it| (it.is_in_rotation, Reverse(it.health.state.max(State::Unchecked))));
+    all.compact_sort_by_key(|it| {
+        (it.is_in_rotation, Reverse(it.health.state.max(State::Unchecked)))
+    });
     Report::encode((), all, bytes_max)
 }
 

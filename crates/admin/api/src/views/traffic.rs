@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 use site_status::RemoteObservations;
 use telemetry::traffic::{LatencyBuckets, TrafficScope, TrafficStats};
+use util::CompactSort;
 use util::unix_seconds;
 
 use super::traffic_series::{MAIN, SeriesSet, SeriesStep, ServerCounters};
@@ -235,7 +236,7 @@ fn sorted_rates(
     }
     let mut rates = Vec::from_iter(sums);
     rates.retain(|(name, _)| query.matches_name(name) && query.matches_search(&[name]));
-    rates.sort_by(|(name, rates), (other_name, other)| {
+    rates.compact_sort_by(|(name, rates), (other_name, other)| {
         let errors = |it: &Rates| if query.sort_by == "errors" { it.error_ratio() } else { 0.0 };
         (errors(other).total_cmp(&errors(rates)))
             .then(other.requests_per_second.total_cmp(&rates.requests_per_second))

@@ -10,6 +10,7 @@ use http::StatusCode;
 use serde_json::json;
 use site_status::SiteIndex;
 use telemetry::traffic::{BlockPeriod, SiteRouter, TrafficArchive, TrafficScope};
+use util::CompactSort;
 
 use super::traffic::{SeriesView, format_time};
 use super::traffic_series::{MAIN, SeriesSet};
@@ -65,7 +66,7 @@ pub(crate) fn read(
             site.outermost_routers()
                 .map(move |router| SiteRouter { router: &router.name, hostname })
         }));
-        routers.sort_by_key(|it| it.router);
+        routers.compact_sort_by_key(|it| it.router);
         archive.site_series(&routers, period, range, now)
     };
     let mut set = SeriesSet::archived(sum(sites.iter().collect()));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
+use util::CompactSort;
 use waf_findings::{Finding, FindingKey, GitRepository, Remedy, WafStatus, unix_millis};
 
 /// The `firewall` field of a middleware.
@@ -64,7 +65,7 @@ impl WafView {
         table.remove_expired(now);
         let view = |finding: &Finding| FindingView::new(finding, status);
         let mut findings: Vec<_> = table.findings().iter().map(view).collect();
-        findings.sort_by_key(|it| Reverse(it.count));
+        findings.compact_sort_by_key(|it| Reverse(it.count));
         Self {
             blocks: (status.is_blocking)(),
             since: format_unix_millis(table.since.unwrap_or(now)),

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::{DirectoryStore, Store, WriteCondition};
 use tokio::runtime::Handle;
+use util::CompactSort;
 
 use super::account::{Account, Users};
 use super::storage_error;
@@ -77,7 +78,7 @@ impl AuditLog {
             let others = shared.list(NODES_PREFIX).into_iter().filter(|it| it.key != own_key);
             changes.extend(others.flat_map(|record| decode(Some(record.value))));
         }
-        changes.sort_by_key(|change| change.time);
+        changes.compact_sort_by_key(|change| change.time);
         let view = |change: &AccountChange| {
             let mut view = json!(change);
             view["time"] = crate::format_rfc3339(change.time).into();

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use config::decode_dynamic::ConfigObjectKind;
 use control::ControlPlaneState;
 use serde_json::Value;
+use util::CompactSort;
 
 use super::{ChangedFile, site_edits};
 use crate::config_dir::FileReplacement;
@@ -61,7 +62,7 @@ fn describe_file(file: &str, old: &str, new: &str) -> Vec<(Clause, Option<Object
         for (protocol, sections) in differences([old, new]) {
             let mut sections = differences(sections);
             // A router names its site, and a long description is cut off.
-            sections.sort_by_key(|it| it.0 != "routers");
+            sections.compact_sort_by_key(|it| it.0 != "routers");
             for (section, objects) in sections {
                 if section.eq_ignore_ascii_case("certificates") {
                     clauses.push((("changed", "the custom certificates".to_owned()), None));
@@ -127,7 +128,7 @@ fn noun(protocol: &str, section: &str) -> Option<String> {
 
 fn join(clauses: impl Iterator<Item = Clause>) -> String {
     let mut clauses = Vec::from_iter(clauses);
-    clauses.sort_by_key(|clause| clause.0);
+    clauses.compact_sort_by_key(|clause| clause.0);
     let groups = clauses.chunk_by(|one, next| one.0 == next.0).map(|group| {
         let objects =
             Vec::from_iter(group.iter().take(ITEMS_MAX).map(|it| it.1.as_str())).join(", ");

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::store::Store;
+use util::CompactSort;
 
 use super::{ENTRY_BYTES_MAX, EditHistory, storage_error};
 use crate::config_dir::{FileReplacement, sha256_hex};
@@ -105,7 +106,7 @@ impl EditHistory {
             }
         }
         let now = unix_now();
-        deleted.sort_by_key(|(_, snapshot)| Reverse(snapshot.deleted_at.unwrap_or(now)));
+        deleted.compact_sort_by_key(|(_, snapshot)| Reverse(snapshot.deleted_at.unwrap_or(now)));
         let mut dropped = BTreeSet::new();
         for (position, (key, snapshot)) in (0..).zip(deleted) {
             if position >= count_max {

@@ -21,6 +21,7 @@ use config::parse::{FileFormat, parse};
 use config_edit::{DYNAMIC_SCHEMA, KeyPathSegment, ValueEdit, check_editable};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use util::CompactSort;
 
 pub(crate) use self::shared_redirects::restore_shared_redirects;
 use crate::file_content::{content_to_json, redact_content};
@@ -149,7 +150,7 @@ fn correct(file: &str, text: &str, expected: &Value) -> Option<String> {
         return Some(text.to_owned());
     }
     // A section disappears with its last object, and would lose its place and its comments.
-    edits.sort_by_key(|edit| edit.value.is_none());
+    edits.compact_sort_by_key(|edit| edit.value.is_none());
     config_edit::edit(text, file, format_of(file), &DYNAMIC_SCHEMA, &edits).ok()
 }
 

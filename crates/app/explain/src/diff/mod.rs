@@ -26,6 +26,7 @@ use std::time::Instant;
 use config::dynamic::Configuration;
 use config::static_config::{StaticServersTransport, StaticTcpServersTransport};
 use control::GuardLookup;
+use util::CompactSort;
 
 pub use self::change::{ChangeKind, RoutingChange};
 use self::effective_settings::EffectiveSettings;
@@ -127,7 +128,7 @@ pub fn compare_with_deadline(
     }
     // A router may have an effect on another entry point.
     comparison.no_effect_routers.retain(|router| !affected.contains(router));
-    comparison.changes.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
+    comparison.changes.compact_sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
     comparison.changes = merge_across_entry_points(comparison.changes);
     comparison
 }

@@ -2,6 +2,7 @@
 
 use config::dynamic::{HeaderRewrite, RewriteHeaders};
 use go_compat::go_regex::GoRegex;
+use util::CompactSort;
 
 use crate::caddy::Reader;
 use crate::caddy::directives::BlockContext;
@@ -51,7 +52,7 @@ impl Reader<'_> {
         phase: HeaderTarget,
         owner: &str,
     ) -> Vec<MiddlewareStep> {
-        lines.sort_by_key(|(_, words)| match words[..] {
+        lines.compact_sort_by_key(|(_, words)| match words[..] {
             // Its approximation would also remove unrelated headers that the handler sets.
             [name] if name.contains('*') => 0,
             [name, ..] if name.starts_with('+') => 1,

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::dynamic::RouterTls;
+use util::CompactSort;
 use util::url::{UrlParts, split_scheme};
 
 use crate::caddy::Reader;
@@ -97,7 +98,7 @@ fn sort_bindings(bindings: Vec<SiteBinding<'_>>) -> (Vec<SiteBinding<'_>>, usize
         }
     }
     let mut ranked: Vec<_> = precedences.into_iter().zip(bindings).collect();
-    ranked.sort_by_key(|(precedence, _)| *precedence);
+    ranked.compact_sort_by_key(|(precedence, _)| *precedence);
     let (mut named, mut catch_alls) = (Vec::new(), Vec::new());
     let mut listeners_with_names = BTreeSet::new();
     for (_, binding) in ranked.into_iter().rev() {

@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use util::CompactSort;
+
 use crate::condition::Condition;
 use crate::haproxy::acl::AclContext;
 use crate::haproxy::acl_match_args::AclComparison;
@@ -44,10 +46,9 @@ impl MapLookup {
         let mut entries: Vec<(&str, &str)> = entries.collect();
         // HAProxy keeps prefixes and IP ranges in trees, where the longest match wins.
         match self.method.as_str() {
-            "beg" => entries.sort_by_key(|it| Reverse(it.0.len())),
-            "ip" => {
-                entries.sort_by_key(|it| Reverse(parse_ip_range(it.0).map(|it| it.prefix_len())))
-            }
+            "beg" => entries.compact_sort_by_key(|it| Reverse(it.0.len())),
+            "ip" => entries
+                .compact_sort_by_key(|it| Reverse(parse_ip_range(it.0).map(|it| it.prefix_len()))),
             _ => {}
         }
         let mut found: Vec<(Condition, String)> = Vec::new();

@@ -9,6 +9,7 @@ use config::dynamic::{
     WeightedRoundRobin, WeightedService,
 };
 use config::keyword_enums::BalancerStrategy;
+use util::CompactSort;
 
 use crate::condition::RuleProtocol;
 use crate::haproxy::Reader;
@@ -41,7 +42,7 @@ impl Reader<'_> {
         let (has_all_backups, mut has_permanent_server) =
             (proxy.find_enabled_option("allbackups").is_some(), false);
         let is_permanent = |it: &BackendServer<'_>| !it.can_fail() && it.weight() > 0;
-        servers.sort_by_key(BackendServer::is_backup);
+        servers.compact_sort_by_key(BackendServer::is_backup);
         // Ferrovia would use a backup that HAProxy never reaches.
         servers.retain(|server| {
             if server.is_backup() && has_permanent_server {
@@ -391,7 +392,7 @@ fn sort_by_id(servers: &mut Vec<BackendServer<'_>>) {
         next += 1;
         numbered.push((if server.is_backup() { usize::MAX } else { id }, server));
     }
-    numbered.sort_by_key(|it| it.0);
+    numbered.compact_sort_by_key(|it| it.0);
     servers.extend(numbered.into_iter().map(|it| it.1));
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use config::dynamic::FilterRequest;
 use config::static_config::ProxyProtocol;
 use nginx::parse::Directive;
+use util::CompactSort;
 
 use crate::condition::{Condition, RuleProtocol};
 use crate::ip_family::IpFamily;
@@ -82,7 +83,7 @@ impl Reader<'_> {
             let only = names[default.server_index].is_empty() && servers.len() > 1;
             let mut hosts = self.assign_virtual_hosts(&here, IpFamily::V4, blocks, &names);
             hosts.extend(self.assign_virtual_hosts(&here, IpFamily::V6, blocks, &names));
-            hosts.sort_by_key(|it| (it.server_match.rank, it.server_match.server_index));
+            hosts.compact_sort_by_key(|it| (it.server_match.rank, it.server_match.server_index));
             hosts.dedup_by(|ipv6, ipv4| {
                 let is_same = ipv6.server_match == ipv4.server_match && ipv6.names == ipv4.names;
                 if is_same {

@@ -9,6 +9,7 @@ use config::Duration;
 use config::dynamic::{DnsDiscovery, HashKey, StickyCookie};
 use config::keyword_enums::{BalancerStrategy, HashSource};
 use nginx::parse::Directive;
+use util::CompactSort;
 use util::url::split_host_port;
 
 use crate::condition::{RuleProtocol, is_forwarded_header};
@@ -228,7 +229,7 @@ impl Reader<'_> {
         let overflows = group.servers.iter().any(|it| it.is_backup)
             && group.servers.iter().all(|it| it.is_backup || it.max_connections > 0);
         if overflows && group.servers.len() == 2 && !group.is_dynamic {
-            group.servers.sort_by_key(|it| it.is_backup);
+            group.servers.compact_sort_by_key(|it| it.is_backup);
             group.servers.iter_mut().for_each(|it| it.is_backup = false);
             (group.strategy, group.hash) = (Some(BalancerStrategy::First), None);
         } else if overflows {

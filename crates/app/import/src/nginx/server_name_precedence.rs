@@ -4,6 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
+use util::CompactSort;
+
 use crate::condition::Condition;
 use crate::nginx::regex_syntax::{allow_trailing_dot, to_go_regex, wildcard_to_regex};
 
@@ -166,7 +168,7 @@ pub(super) fn rank_servers(
             claims.push(ServerMatch { server_index: *server, rank, names });
         }
     }
-    claims.sort_by_key(|claim| claim.rank);
+    claims.compact_sort_by_key(|claim| claim.rank);
     claims
 }
 

@@ -5,6 +5,7 @@ use config::dynamic::{
     ProxyProtocol, TcpRouterTls, TcpServer, TcpServersLoadBalancer, TcpServersTransport,
 };
 use nginx::parse::Directive;
+use util::CompactSort;
 
 use crate::condition::{Condition, RuleProtocol};
 use crate::model::{RoutingRule, sanitize_name};
@@ -140,7 +141,7 @@ impl Reader<'_> {
             _ => self.report_variable_upstream(&pass.span),
         }
         // A map has the precedence of `server_name`.
-        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.compact_sort_by_key(|(rank, _)| *rank);
         ranked
             .into_iter()
             .map(|(_, target)| target)

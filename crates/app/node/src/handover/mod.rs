@@ -18,6 +18,7 @@ use cluster::Cluster;
 use control::handover::{Handover, INVENTORY_SECTION};
 use control::{ControlPlaneState, ServedInventory};
 use telemetry::traffic::TrafficArchive;
+use util::CompactSort;
 
 pub use self::addresses::check_addresses;
 use crate::waf_findings_store::recorders;
@@ -76,7 +77,7 @@ fn millis(duration: Duration) -> u64 {
 /// Limits the tables of a section to [`ENTRIES_MAX`] entries. Each table gets an equal share, and
 /// what a small one leaves goes to the larger ones. Entries with a lower `rank` are kept.
 fn limit_entries<T, R: Ord>(mut tables: Vec<&mut Vec<T>>, rank: impl Fn(&T) -> R) {
-    tables.sort_by_key(|table| table.len());
+    tables.compact_sort_by_key(|table| table.len());
     let (mut room, count) = (ENTRIES_MAX, tables.len());
     for (position, table) in tables.into_iter().enumerate() {
         let share = room / (count - position);

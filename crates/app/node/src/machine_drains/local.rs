@@ -11,6 +11,7 @@ use routing::Endpoint;
 use routing::compile::RuntimeStatus;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
+use util::CompactSort;
 
 use super::inventory::{ListedServer, Selection, ServerInventory};
 use super::lock;
@@ -105,7 +106,7 @@ impl LocalDrains {
         let all = self.inventory.list();
         // Of several drains that cover a server, the most advanced applies.
         let mut drains = Vec::from_iter(self.drains.values());
-        drains.sort_by_key(|drain| drain.phase);
+        drains.compact_sort_by_key(|drain| drain.phase);
         let mut by_endpoint = HashMap::new();
         for drain in drains {
             let servers = Selection::new(&all, &drain.record).servers;
@@ -260,9 +261,9 @@ impl LocalDrains {
                     && !drain.is_some_and(|drain| lock(&drain.gone).contains(&endpoint.id)),
             });
         }
-        report
-            .servers
-            .sort_by_key(|it| (!it.awaits_health && !it.awaits_reboot, it.remaining.is_zero()));
+        report.servers.compact_sort_by_key(|it| {
+            (!it.awaits_health && !it.awaits_reboot, it.remaining.is_zero())
+        });
         report.servers.truncate(LISTED_MAX);
         report
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
+use util::CompactSort;
 
 use super::MachineDrains;
 use super::record::{DrainRecord, MachineName, unix_millis_after};
@@ -50,7 +51,7 @@ impl MachineDrains {
         self.require_control_node()?;
         let _permit = self.read_permits.acquire().await;
         let mut records = self.lock_local().records();
-        records.sort_by(|one, other| one.machine.cmp(&other.machine));
+        records.compact_sort_by(|one, other| one.machine.cmp(&other.machine));
         Ok(self.survey(records).await.iter().map(|survey| survey.status(true)).collect())
     }
 

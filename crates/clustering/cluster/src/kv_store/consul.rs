@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
+use util::CompactSort;
 
 use super::{KvChanges, KvPair, SINGLE_BANS_PREFIX, StoreUrl};
 
@@ -129,7 +130,7 @@ impl ConsulStore {
         let trim = markers.iter().find(|it| it.key == TRIM_KEY);
         let mut expected = trim.map_or(0, |it| it.modify_index);
         markers.retain(|it| it.modify_index <= index && it.key != TRIM_KEY);
-        markers.sort_by_key(|it| it.modify_index);
+        markers.compact_sort_by_key(|it| it.modify_index);
         for chunk in markers.chunks(TRANSACTION_OPERATIONS_MAX - 1) {
             let mut operations = vec![self.operation("cas", TRIM_KEY, expected)];
             operations[0]["KV"]["Flags"] = chunk.last().map(|it| it.modify_index).into();

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use util::CompactSort;
+
 use super::access_rules::is_weaker;
 use super::tree::{CommitId, Digest, Entry, Header, Lineage, Revision};
 
@@ -90,7 +92,7 @@ impl Revision {
         if tombstones.len() <= count_max {
             return self;
         }
-        tombstones.sort_by_key(|it| it.lineage.revision);
+        tombstones.compact_sort_by_key(|it| it.lineage.revision);
         let horizon = tombstones[tombstones.len() / 2].lineage.revision.max(self.header.horizon);
         let dropped = tombstones.iter().take_while(|it| it.lineage.revision <= horizon);
         let changes = dropped.map(|it| (Arc::clone(&it.key), None)).collect();

@@ -10,6 +10,7 @@ use replication::ReplicatedStore;
 use replication::items::{decode_items, replace_items};
 use serde::Deserialize;
 use serde_json::Value;
+use util::CompactSort;
 
 use crate::{
     Change, Draft, Edit, EditRef, EditRevision, FileState, Repository, StorePolicy, VersionVector,
@@ -80,7 +81,7 @@ fn list_versions(store: &ReplicatedStore) -> VersionsByFile {
     let files = store.list(FILES_PREFIX).into_iter().filter_map(|record| {
         let mut versions: Vec<FileVersion> = decode_items(&record);
         versions.retain(|it| file_key(&it.file) == record.key);
-        versions.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
+        versions.compact_sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
         Some((versions.first()?.file.clone(), versions))
     });
     files.collect()

@@ -10,6 +10,7 @@ use replication::{ReplicatedStore, WriteError};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;
+use util::CompactSort;
 
 use super::x509::{Root, sha256_hex};
 
@@ -158,7 +159,7 @@ impl LocalCa {
         let mut all: Vec<Root> =
             self.stored_roots().filter(|root| root.resolver == resolver).collect();
         // The sort is stable, and the store lists by fingerprint.
-        all.sort_by_key(|root| root.not_before);
+        all.compact_sort_by_key(|root| root.not_before);
         let selection = self.selection(resolver);
         let exported: Vec<&Root> = all.iter().filter(|root| self.is_exported(root)).collect();
         let constraints = settings.canonical_constraints();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use control::{
     IssuanceStatus, ManagedCertificateStatus, OnDemandCertificateManager, OnDemandCounts,
 };
+use util::CompactSort;
 use util::unix_seconds;
 
 use super::cert_cache::IssuerCommand;
@@ -46,7 +47,7 @@ impl OnDemandCertificateManager for OnDemandCaches {
                 }
             }));
         }
-        refused.sort_by(|one, other| one.names.cmp(&other.names));
+        refused.compact_sort_by(|one, other| one.names.cmp(&other.names));
         refused
     }
 
@@ -88,7 +89,7 @@ impl OnDemandCertificateManager for OnDemandCaches {
                 Some((stored.info.not_after, certificate_status(resolver.clone(), stored)))
             }));
         }
-        overdue.sort_by_key(|(until, _)| *until);
+        overdue.compact_sort_by_key(|(until, _)| *until);
         overdue.into_iter().take(most).map(|(_, state)| state).collect()
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use config::dynamic::{ObjectChange, ObjectMap, Router, RouterObservability, TraceVerbosity};
 use routing::qualify;
+use util::CompactSort;
 
 use super::static_inputs::{EntryPointModel, EntryPointModels};
 
@@ -78,7 +79,7 @@ impl ExpandedRouters {
             })
         });
         let mut copies = Vec::from_iter(copies);
-        copies.sort_by(|one, other| one.origin.cmp(&other.origin));
+        copies.compact_sort_by(|one, other| one.origin.cmp(&other.origin));
         let own = root(name).and_then(|router| unrenamed_part(router, models));
         let is_child = self.configured.get(name).is_some_and(|it| !it.parent_refs.is_empty());
         let copy = if own.is_some() || is_child { None } else { copies.pop() };

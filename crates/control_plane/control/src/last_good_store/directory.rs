@@ -14,6 +14,7 @@ use config::parse::FileFormat;
 use config::static_config::StaticConfiguration;
 use provider_api::LastGoodSource;
 use serde::{Deserialize, Serialize};
+use util::CompactSort;
 
 use super::record_file::{self, hash, is_deleted, is_read_only};
 use crate::evaluate::{ObjectKey, ObjectsRecord};
@@ -106,7 +107,9 @@ impl StoreDirectory {
                 loaded.has_errors = true;
             }
         }
-        loaded.sources.sort_by(|one, other| Path::new(&*one.name).cmp(Path::new(&*other.name)));
+        loaded
+            .sources
+            .compact_sort_by(|one, other| Path::new(&*one.name).cmp(Path::new(&*other.name)));
         Ok(loaded)
     }
 

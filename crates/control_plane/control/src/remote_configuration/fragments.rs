@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use config::dynamic::Configuration;
 use serde_json::Value;
+use util::CompactSort;
 
 use super::{ExportedProviderConfig, ProviderListError, WireFormatVersion, decode_providers};
 
@@ -107,7 +108,7 @@ fn in_order<'a>(fragments: &FragmentContents<'a>) -> Vec<(&'a str, Parts)> {
             objects.push((key, content));
         }
     }
-    objects.sort_by_cached_key(|&(key, _)| match split_key(key) {
+    objects.compact_sort_by_key(|&(key, _)| match split_key(key) {
         (provider, CERTIFICATES_SECTION, name) => {
             let prefix = name.as_bytes().get(..ORDER_PREFIX_BYTES).unwrap_or_default();
             positions.get(&(provider, prefix)).copied().unwrap_or(usize::MAX)

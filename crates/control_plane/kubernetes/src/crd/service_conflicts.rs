@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use config::stable_encoding::StableEncode;
+use util::CompactSort;
 
 use super::spec_to_nodes;
 use crate::object_store::{Kind, Object, object_id};
@@ -31,7 +32,7 @@ impl ServiceRefSettings {
             let fields = fields.iter().map(|(key, value)| (key.text.to_lowercase(), value));
             let mut fields: Vec<_> =
                 fields.filter(|(name, _)| !IDENTITY_FIELDS.contains(&name.as_str())).collect();
-            fields.sort_by(|(one, _), (other, _)| one.cmp(other));
+            fields.compact_sort_by(|(one, _), (other, _)| one.cmp(other));
             for (name, value) in fields {
                 settings.push_str(&name);
                 serialize_node(value, &mut settings);
@@ -46,8 +47,9 @@ impl ServiceRefSettings {
 pub(super) fn find_conflicts(
     mut objects: Vec<&Object>,
 ) -> HashMap<(Kind, String), BTreeSet<ServiceRefSettings>> {
-    objects
-        .sort_by_key(|object| (&object.created_at, object.kind != Kind::IngressRoute, &object.id));
+    objects.compact_sort_by_key(|object| {
+        (&object.created_at, object.kind != Kind::IngressRoute, &object.id)
+    });
     let mut first: HashMap<String, String> = HashMap::new();
     let mut apart: HashMap<_, BTreeSet<ServiceRefSettings>> = HashMap::new();
     for object in objects {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use config::static_config::KubernetesCrd as Settings;
 use serde_json::Value;
+use util::CompactSort;
 
 use super::names::NamingScheme;
 use super::references::DEFAULT_TLS_NAME;
@@ -81,7 +82,7 @@ impl Translator for CrdTranslator<'_> {
                 view.list(kind).filter(|object| self.matches_class(object)).collect();
             let defaults = objects.iter().filter(|object| self.is_default_tls_object(object));
             let mut defaults: Vec<_> = defaults.collect();
-            defaults.sort_by_key(|object| (&object.created_at, &object.id));
+            defaults.compact_sort_by_key(|object| (&object.created_at, &object.id));
             let defaults: Vec<String> = defaults.iter().map(|object| object.id.clone()).collect();
             for object in objects {
                 let ignore_reason = self.ignore_reason(object, &defaults);

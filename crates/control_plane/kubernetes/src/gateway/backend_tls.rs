@@ -5,6 +5,7 @@ use std::sync::Arc;
 use config::dynamic::{ServersTransport, TcpTlsClientConfig, TlsCertificate};
 use serde_json::{Value, json};
 use tls::{ClientSettings, build_client_config};
+use util::CompactSort;
 
 use super::attachment::Attachment;
 use super::certificates::{self, CertificateRefError};
@@ -53,7 +54,9 @@ pub(super) fn policies_for_port<'a>(
         targets.find(is_meant).map(|target| (section(target).is_empty(), policy))
     });
     let mut fitting: Vec<_> = fitting.collect();
-    fitting.sort_by_key(|(is_general, policy)| (*is_general, &policy.created_at, &policy.name));
+    fitting.compact_sort_by_key(|(is_general, policy)| {
+        (*is_general, &policy.created_at, &policy.name)
+    });
     let is_general = fitting.first().is_some_and(|(is_general, _)| *is_general);
     fitting.into_iter().filter(|(it, _)| *it == is_general).map(|(_, policy)| policy).collect()
 }

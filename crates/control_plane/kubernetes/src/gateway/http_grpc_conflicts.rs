@@ -4,6 +4,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use util::CompactSort;
+
 use super::attachment::{AcceptingListeners, ListenerOwner, RouteParent, covers_hostname};
 use super::conditions::Condition;
 use crate::object_store::{Kind, Object};
@@ -22,7 +24,7 @@ pub(super) fn resolve(routes: &mut [AttachedRoute]) {
         |route: &AttachedRoute| matches!(route.0.kind, Kind::HttpRoute | Kind::GrpcRoute);
     let mut routes: Vec<&mut AttachedRoute> =
         routes.iter_mut().filter(|it| is_either(it)).collect();
-    routes.sort_by(|(one, ..), (other, ..)| {
+    routes.compact_sort_by(|(one, ..), (other, ..)| {
         one.created_at.cmp(&other.created_at).then_with(|| one.id.cmp(&other.id))
     });
     let mut taken: HashMap<(Kind, ListenerOwner, usize), HostnameOwners> = HashMap::new();

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use util::CompactSort;
+
 use super::conditions::Condition;
 use super::listeners::{Listener, ListenerClaims, ListenerResolver, select_namespaces};
 use super::managed_gateways::ListenerRouteCounts;
@@ -38,7 +40,7 @@ pub(super) fn group_by_gateway(
         }
     }
     for sets in sets.values_mut() {
-        sets.sort_by(|(one, _), (other, _)| {
+        sets.compact_sort_by(|(one, _), (other, _)| {
             (&one.created_at, &one.id).cmp(&(&other.created_at, &other.id))
         });
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use config::dynamic::{ApiOrder, MatchRank};
+use util::CompactSort;
 
 use super::attachment::{Attachment, RouteParent};
 use super::tcp_routes;
@@ -78,7 +79,7 @@ pub(super) fn compute_overrides(
             }
         }
     }
-    all.sort_by(|one, other| one.0.cmp(&other.0));
+    all.compact_sort_by(|one, other| one.0.cmp(&other.0));
     let mut raised = vec![PriorityOverrides::new(); routes.len()];
     // By entry point and hostname. The empty name means any host.
     let mut highest = HashMap::<(String, String), i64>::new();

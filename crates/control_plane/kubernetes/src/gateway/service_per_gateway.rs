@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 use config::static_config::EntryPoint;
 use provider_api::EntryPointsByName as Asked;
 use serde_json::{Map, Value, json};
+use util::CompactSort;
 
 use super::GatewayTranslator;
 use super::listeners::Listener;
@@ -87,7 +88,7 @@ fn allocate_target_ports(
     all: &[PendingGateway],
 ) -> Vec<BTreeMap<Port, u16>> {
     let mut order: Vec<usize> = (0..all.len()).collect();
-    order.sort_by_key(|place| (&all[*place].object.created_at, &all[*place].object.id));
+    order.compact_sort_by_key(|place| (&all[*place].object.created_at, &all[*place].object.id));
     let mut taken = gateways.entry_points.ports();
     let mut targets = vec![BTreeMap::new(); all.len()];
     // Recorded ports come first, because they already receive connections.

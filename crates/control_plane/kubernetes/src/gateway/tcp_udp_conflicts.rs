@@ -3,6 +3,8 @@
 
 use std::collections::HashSet;
 
+use util::CompactSort;
+
 use super::http_grpc_conflicts::AttachedRoute;
 use crate::object_store::Kind;
 
@@ -12,7 +14,7 @@ pub(super) fn resolve(routes: &mut [AttachedRoute]) {
     let is_either =
         |route: &&mut AttachedRoute| matches!(route.0.kind, Kind::TcpRoute | Kind::UdpRoute);
     let mut routes: Vec<&mut AttachedRoute> = routes.iter_mut().filter(is_either).collect();
-    routes.sort_by(|(one, ..), (other, ..)| {
+    routes.compact_sort_by(|(one, ..), (other, ..)| {
         one.created_at.cmp(&other.created_at).then_with(|| one.id.cmp(&other.id))
     });
     let mut taken: HashSet<(Kind, String)> = HashSet::new();

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use config::static_config::KubernetesIngressNginx as Settings;
 use serde_json::Value;
+use util::CompactSort;
 
 use super::annotations::{self, AnnotationDiagnostic, PREFIX};
 use super::canaries::{Canaries, Canary};
@@ -132,7 +133,7 @@ impl Location {
 pub(super) fn build_table(settings: &Settings, view: &ClusterView<'_>) -> HostTable {
     let mut objects: Vec<_> =
         view.list(Kind::Ingress).filter(|ingress| is_selected(settings, view, ingress)).collect();
-    objects.sort_by(|one, other| compare_age(one, other));
+    objects.compact_sort_by(|one, other| compare_age(one, other));
     let writers = objects.iter().filter(|object| modsecurity::writes_collections(object));
     let writing_namespaces: HashSet<&str> = writers.map(|object| &*object.namespace).collect();
     let mut sites = HostTable::default();
@@ -286,7 +287,7 @@ impl HostTable {
         };
         self.default_backend = regular.iter().find(is_default).cloned();
         // Rejected Ingresses come last, so that they take no alias from a valid one.
-        regular.sort_by_key(|ingress| ingress.is_rejected);
+        regular.compact_sort_by_key(|ingress| ingress.is_rejected);
         let known = KnownHosts::new(&regular);
         let mut canaries = Canaries::new(&canaries);
         let mut aliases: HashMap<String, String> = HashMap::new();

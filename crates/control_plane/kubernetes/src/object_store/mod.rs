@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use config::Diagnostic;
 use foldhash::fast::FixedState;
+use util::CompactSort;
 
 pub(crate) use self::denials::DeniedList;
 pub(crate) use self::endpoints::{
@@ -219,7 +220,7 @@ impl<'a> ClusterView<'a> {
         self.record_dependency(Kind::EndpointSlice, &id);
         let slices = self.cluster.slices_by_service.get(&id);
         let mut slices: Vec<_> = slices.into_iter().flat_map(BTreeMap::values).collect();
-        slices.sort_by_key(|slice| &slice.created_at);
+        slices.compact_sort_by_key(|slice| &slice.created_at);
         slices.into_iter().filter_map(|slice| slice.as_endpoint_slice()).collect()
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use config::{Diagnostic, SourceLocation};
+use util::CompactSort;
 
 use super::ComposeProject;
 use super::service::{Label, Service};
@@ -70,7 +71,7 @@ impl ComposeProject {
             .filter(|(name, _)| name.starts_with("traefik.") && name.contains("${"))
             .map(|(name, label)| (name, &label.location))
             .collect();
-        places.sort_by_key(|(_, place)| *place);
+        places.compact_sort_by_key(|(_, place)| *place);
         places.dedup();
         let finding = |(name, place): (&String, &SourceLocation)| {
             let message =

@@ -22,6 +22,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use provider_api::{Provider, ProviderContext, ProviderFuture, UnmergedProviderConfig};
 use serde::Deserialize;
 use tokio::time::Instant;
+use util::CompactSort;
 
 use self::health_checks::{Check, FailingChecks};
 pub use self::service_definitions::ConsulDefinitionsProvider;
@@ -296,7 +297,7 @@ impl RemoteSource for CatalogWatcher<'_> {
         self.failing_checks = failing;
         let entries = self.instances.values().flat_map(|entries| self.routable_instances(entries));
         let mut entries: Vec<Entry> = entries.cloned().collect();
-        entries.sort_by(|one, two| one.sort_key().cmp(&two.sort_key()));
+        entries.compact_sort_by(|one, two| one.sort_key().cmp(&two.sort_key()));
         let instances: Vec<ServiceInstance> = entries.iter().map(Entry::to_instance).collect();
         let mut delivery = self.translator.translate(&instances);
         self.report_unreachable_mesh(&mut delivery.diagnostics);

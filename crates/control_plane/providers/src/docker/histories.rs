@@ -13,6 +13,7 @@ use provider_api::{
     ContainerEvent, ContainerHistory, ContainerPhase, FailedInstance, InstanceFailure,
 };
 use serde_json::Value;
+use util::CompactSort;
 
 use super::container::Container;
 use super::daemon::DockerClient;
@@ -164,7 +165,7 @@ impl ContainerHistories {
             Some(RemovedContainer { container: tracked.site.clone()?, predicate, removed_at })
         };
         let mut failures = Vec::from_iter(self.tracked.values_mut().filter_map(failure));
-        failures.sort_by_key(|failure| failure.removed_at);
+        failures.compact_sort_by_key(|failure| failure.removed_at);
         failures
     }
 

@@ -40,6 +40,7 @@ use provider_api::{
 use serde::Deserialize;
 use template::TemplateData;
 use tokio::time::Instant;
+use util::CompactSort;
 
 use self::container::{Container, ContainerIndex, NetworkMode};
 use self::container_address::{
@@ -195,7 +196,7 @@ impl<'a> ContainerTranslator<'a> {
     fn translate(&mut self) -> UnmergedProviderConfig {
         self.stopping.update(&self.containers, Instant::now());
         let age = |container: &Container| (container.created, container.name().to_owned());
-        self.containers.sort_by_cached_key(age);
+        self.containers.compact_sort_by_key(age);
         let mut kept = std::mem::take(&mut self.cache).next_generation();
         let mut delivery = UnmergedProviderConfig {
             duplicate_policy: DuplicateNamePolicy::Replicas,

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use util::Backoff;
+use util::CompactSort;
 
 use super::container::{Container, Health};
 use super::daemon::DockerClient;
@@ -93,7 +94,7 @@ impl PodmanInspector {
         let mut due: Vec<&str> = ids.into_iter().filter(|id| self.needs_inspection(id)).collect();
         // Unknown containers go first. The set's random order keeps hanging inspections from
         // starving the same containers in every round.
-        due.sort_by_key(|id| self.cache.contains_key(*id));
+        due.compact_sort_by_key(|id| self.cache.contains_key(*id));
         let error = self.inspect(daemon, due).await;
         let mut unknown = 0;
         for container in containers.iter_mut().filter(|container| container.is_running()) {

@@ -21,6 +21,7 @@ use provider_api::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 use template::TemplateData;
+use util::CompactSort;
 
 use self::api::AwsServiceClient;
 use self::task_health::retain_serving_tasks;
@@ -115,7 +116,7 @@ impl<'a> EcsPoller<'a> {
             }
             retain_serving_tasks(&mut tasks, self.settings.healthy_tasks_only);
             // The API's order is unspecified, but `first` and backups depend on the order.
-            tasks.sort_by(|one, two| {
+            tasks.compact_sort_by(|one, two| {
                 one.created_at.total_cmp(&two.created_at).then(one.task_arn.cmp(&two.task_arn))
             });
             let addresses = self.fetch_host_addresses(ecs, ec2, ssm, &cluster, &tasks).await?;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use config::provider_files::{is_config_file, is_scanned_directory};
 use config::{Cause, Diagnostic};
+use util::CompactSort;
 
 /// The files below a directory, and the directories that were scanned.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -50,7 +51,7 @@ pub(super) fn list(root: &Path) -> Result<(DirectoryListing, Vec<Diagnostic>), D
             }
         }
     }
-    problems.sort_by(|left, right| left.message.cmp(&right.message));
+    problems.compact_sort_by(|left, right| left.message.cmp(&right.message));
     Ok((listing, problems))
 }
 

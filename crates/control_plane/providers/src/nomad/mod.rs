@@ -20,6 +20,7 @@ use provider_api::{Provider, ProviderContext, ProviderFuture, UnmergedProviderCo
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
+use util::CompactSort;
 
 use crate::departed_instances::DepartedInstances;
 use crate::label_routes::null_as_default;
@@ -220,7 +221,7 @@ impl<'a> NomadWatcher<'a> {
         let mut found: Vec<Registration> = found.into_iter().flatten().collect();
         // Oldest first, so that in a rolling update the old definition applies until its last
         // instance is gone.
-        found.sort_by(|one, two| one.sort_key().cmp(&two.sort_key()));
+        found.compact_sort_by(|one, two| one.sort_key().cmp(&two.sort_key()));
         let allocated = found.iter().filter_map(|it| Some((it.id.clone(), it.allocation.clone()?)));
         self.allocations = allocated.collect();
         let mut instances: Vec<ServiceInstance> =

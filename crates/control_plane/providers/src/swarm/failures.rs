@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use provider_api::{ConfigFragment, FailedInstance, InstanceFailure};
 use serde_json::json;
+use util::CompactSort;
 
 use super::service::{Service, Task};
 use super::{Cluster, ClusterIndex, ServiceInputs, SwarmTranslator};
@@ -55,7 +56,7 @@ pub(super) async fn fetch_all_tasks(daemon: &DockerClient, service_ids: &[&Strin
         // Routing must not depend on this request.
         tasks.extend(daemon.get::<Vec<Task>>(&path).await.unwrap_or_default());
     }
-    tasks.sort_by(|one, other| one.created_at.cmp(&other.created_at));
+    tasks.compact_sort_by(|one, other| one.created_at.cmp(&other.created_at));
     tasks
 }
 

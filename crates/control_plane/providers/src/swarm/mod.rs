@@ -26,6 +26,7 @@ use provider_api::{
 use serde::Deserialize;
 use template::TemplateData;
 use tokio::time::Instant;
+use util::CompactSort;
 use util::shell;
 
 use self::service::{ListedNetwork, Node, Service, Task};
@@ -184,10 +185,14 @@ impl Cluster {
         previous: Option<&Self>,
     ) -> Result<Self, clients::HttpRequestError> {
         let mut services: Vec<Service> = daemon.get("/services").await?;
-        services.sort_by(|one, two| (&one.created_at, &one.id).cmp(&(&two.created_at, &two.id)));
+        services.compact_sort_by(|one, two| {
+            (&one.created_at, &one.id).cmp(&(&two.created_at, &two.id))
+        });
         let mut tasks: Vec<Task> = daemon.get(TASKS_PATH).await?;
         tasks.retain(Task::is_running);
-        tasks.sort_by(|one, two| (&one.created_at, &one.id).cmp(&(&two.created_at, &two.id)));
+        tasks.compact_sort_by(|one, two| {
+            (&one.created_at, &one.id).cmp(&(&two.created_at, &two.id))
+        });
         let has_balanced = services.iter().any(Service::has_lb_swarm_label);
         Ok(Self {
             networks: if has_balanced { daemon.get(NETWORKS_PATH).await? } else { Vec::new() },

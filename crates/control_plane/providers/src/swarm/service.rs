@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::Deserialize;
+use util::CompactSort;
 
 use crate::docker::container_address::NetworkAddress;
 
@@ -197,7 +198,7 @@ impl Task {
                 parse_network_address(&attachment.network.spec.name, address)
             })
             .collect();
-        attached.sort_by_key(|attached| attached.network);
+        attached.compact_sort_by_key(|attached| attached.network);
         attached
     }
 }

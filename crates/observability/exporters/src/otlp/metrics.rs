@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use config::static_config::OtlpMetrics;
 use telemetry::metrics::MetricFamilySnapshot;
+use util::CompactSort;
 
 use super::convert_metrics::{PushContext, convert};
 use super::messages::metrics::{Metric, Request, ResourceMetrics, ScopeMetrics};
@@ -66,7 +67,7 @@ impl OtlpMetricsExporter {
 /// Returns the finite bucket boundaries, sorted and deduplicated.
 fn normalize_bounds(configured: &[f64]) -> Vec<f64> {
     let mut borders: Vec<f64> = configured.iter().copied().filter(|it| it.is_finite()).collect();
-    borders.sort_by(f64::total_cmp);
+    borders.compact_sort_by(f64::total_cmp);
     borders.dedup();
     borders
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use control::{EXTERNAL_CLIENTS, Guard};
 use serde::Serialize;
+use util::CompactSort;
 use util::url::UrlParts;
 
 use crate::ExplainRequest;
@@ -55,7 +56,7 @@ impl LossReport {
 
     pub(super) fn finish(self) -> Vec<GuardLoss> {
         let mut losses: Vec<GuardLoss> = self.0.into_values().flatten().map(|it| it.loss).collect();
-        losses.sort_by(|one, other| one.request.url.cmp(&other.request.url));
+        losses.compact_sort_by(|one, other| one.request.url.cmp(&other.request.url));
         losses
     }
 }

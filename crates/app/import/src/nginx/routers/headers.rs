@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use nginx::parse::Directive;
+use util::CompactSort;
 
 use crate::directive_support::is_listed;
 use crate::header_order::canonical_name;
@@ -41,7 +42,7 @@ pub(super) fn translate_response_headers(
         let value = header_value(&name, line, context)?;
         steps.push(header_step(site, (side, action, line.word(1)), value, &line.span));
     }
-    steps.sort_by_key(|step| Reverse(step.as_header_change().map(|it| it.phase)));
+    steps.compact_sort_by_key(|step| Reverse(step.as_header_change().map(|it| it.phase)));
     Some(steps)
 }
 
@@ -84,7 +85,7 @@ pub(super) fn translate_request_headers(
         ));
     }
     // nginx evaluates all values on the client's request.
-    steps.sort_by_key(|step| {
+    steps.compact_sort_by_key(|step| {
         step.as_header_change().is_some_and(|it| it.value.as_constant().is_some())
     });
     let changes: Vec<_> = steps.iter().filter_map(MiddlewareStep::as_header_change).collect();

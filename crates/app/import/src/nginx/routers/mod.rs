@@ -11,6 +11,8 @@ mod subset;
 
 use std::cmp::Reverse;
 
+use util::CompactSort;
+
 pub(super) use self::subset::SubsetParser;
 use self::subset::{Content, ExactLocation, ExactServer};
 use crate::condition::Condition;
@@ -59,7 +61,7 @@ impl Reader<'_> {
             let redirect = self.build_slash_redirect(location, &server.locations);
             ranked.extend(redirect.map(|it| (LocationRank::Exact, it)));
         }
-        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.compact_sort_by_key(|(rank, _)| *rank);
         items.extend(ranked.into_iter().map(|(_, item)| item));
         items
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use nginx::Support;
 use nginx::parse::Directive;
+use util::CompactSort;
 
 use crate::directive_support::is_listed;
 use crate::nginx::Reader;
@@ -84,7 +85,7 @@ impl Reader<'_> {
                 }
             }
         }
-        found.sort_by(|one, other| one.span.cmp(&other.span));
+        found.compact_sort_by(|one, other| one.span.cmp(&other.span));
         found
     }
 

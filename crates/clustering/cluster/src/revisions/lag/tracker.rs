@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use util::CompactSort;
 
 use super::difference::{Extent, NodeDifferences, ObjectDifference, ObjectId};
 use crate::config_status::abridge;
@@ -153,7 +154,7 @@ impl LagTracker {
     fn describe(&self, own: &NodeDifferences, others: &OtherNodes) -> NodeLag {
         let ids = || self.rollouts.keys();
         let mut objects: Vec<_> = ids().filter_map(|id| own.objects.get(id)).collect();
-        objects.sort_by_key(|object| (!object.decides_access, &object.name));
+        objects.compact_sort_by_key(|object| (!object.decides_access, &object.name));
         let mut peers = others.peers.iter();
         let current = peers.find(|(_, peer)| ids().all(|id| !peer.values.contains_key(id)));
         NodeLag {
