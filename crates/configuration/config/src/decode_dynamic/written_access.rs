@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::ConfigObjectKind as Kind;
+use crate::decode::json;
 use crate::diagnostic::Diagnostic;
 use crate::dynamic::{AccessRestriction, Configuration, MIDDLEWARE_KINDS};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
@@ -95,7 +96,7 @@ fn restore_kind<T: Default + PartialEq + DeserializeOwned>(
         let kinds = errors.iter().filter_map(|error| intended_path(error).first().copied());
         let kinds = kinds.chain(node.entries().iter().map(|(key, _)| key.text.as_str()));
         let kinds: Map<_, _> = kinds.map(|kind| (kind.to_owned(), Map::new().into())).collect();
-        *middleware = serde_json::from_value(Value::Object(kinds)).unwrap_or_default();
+        *middleware = json::decode(&Value::Object(kinds)).unwrap_or_default();
     }
 }
 
