@@ -49,10 +49,13 @@ pub(crate) fn find_or_build_ferrovia(path: Option<&Path>, profile: &str) -> Resu
         return Ok(path.to_owned());
     }
     eprintln!("building ferrovia with the profile {profile}");
-    let built = cargo_command()
-        .args(["build", "--quiet", "--package", "ferrovia", "--profile", profile])
-        .status()
-        .context("cargo")?;
+    let mut build = cargo_command();
+    build.args(["build", "--quiet", "--package", "ferrovia", "--profile", profile]);
+    if profile == "quick" {
+        // With this feature, it is the binary that the tests have built.
+        build.args(["--features", "tokio/test-util"]);
+    }
+    let built = build.status().context("cargo")?;
     ensure!(built.success(), "failed to build ferrovia");
     let target = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     Ok(workspace_root().join(target).join(profile).join("ferrovia"))

@@ -9,7 +9,7 @@ use std::{env, io};
 
 fn main() -> io::Result<ExitCode> {
     let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--quiet", "--workspace", "--example", "xtask"]);
+    build.args(["build", "--quiet", "--profile", "quick", "--workspace", "--example", "xtask"]);
     // `cargo run` has set these for this package. Build scripts that watch them would run again.
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
