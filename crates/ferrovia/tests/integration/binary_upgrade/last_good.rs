@@ -188,6 +188,42 @@ fn corrupt_last_good_config_is_ignored_and_logged_at_startup() {
 }
 
 #[test]
+#[ignore = "needs FERROVIA_BASELINES=<binary>:<binary>"]
+fn last_good_version_survives_an_upgrade_from_and_rollback_to_an_older_release() {
+    let binaries = std::env::var("FERROVIA_BASELINES").expect("FERROVIA_BASELINES");
+    for baseline in binaries.split(':') {
+        // The store has one kind of record for whole files, and one for objects.
+        check_switches(baseline, "http: [");
+        check_switches(baseline, &GUARDED.replace("Path(", "Pat("));
+    }
+}
+
+/// Breaks the file under another binary, and switches to this build and back under load.
+fn check_switches(other: &str, broken: &str) {
+    let site = prepare(GUARDED);
+    site.install(Path::new(other));
+    let proxy = site.start();
+    site.write("routes/x.yml", broken);
+    eventually_within("a finding", TIMEOUT, || !findings(&site).is_empty());
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        // A failure must not leave the client running.
+        let _end = End([&is_over, &site.may_end]);
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                let statuses = (site.status("/"), site.status("/x"));
+                assert_eq!(statuses, (Some(200), Some(403)), "{}", proxy.read_log());
+            }
+        });
+        for binary in [BINARY, other] {
+            site.install(Path::new(binary));
+            upgrade(&proxy);
+            assert_eq!(site.status("/x"), Some(403), "{broken}");
+        }
+    });
+}
+
+#[test]
 fn upgrade_that_would_lose_the_last_good_version_fails() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
