@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use routing::rule::{Rule, RuleSyntax};
+use rule_language::{Rule, RuleSyntax};
 
 fuzz_target!(|text: &str| {
     for syntax in [RuleSyntax::V2, RuleSyntax::V3] {

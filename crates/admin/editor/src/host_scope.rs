@@ -17,8 +17,8 @@ use config::host_limit::{allowlist, pattern_covers_host};
 use config::static_config::StaticConfiguration;
 use config_edit::KeyPathSegment;
 use provider_api::MergedProviderConfig;
-use routing::rule::{Rule, RuleSyntax};
 use routing::{provider_of, split_name};
+use rule_language::{Rule, RuleSyntax};
 
 pub(crate) use self::changed_keys::check_changed_keys;
 use self::request_amplification::max_fan_out;

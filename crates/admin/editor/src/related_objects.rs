@@ -9,8 +9,8 @@ use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Router;
 use config::static_config::StaticConfiguration;
 use provider_api::MergedProviderConfig;
-use routing::rule::{Rule, RuleSyntax};
 use routing::split_name;
+use rule_language::{Rule, RuleSyntax};
 
 use crate::object_graph::{HttpObject, ObjectGraph, ObjectId};
 

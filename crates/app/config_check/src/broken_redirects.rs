@@ -8,7 +8,8 @@ use control::EvaluatedConfig;
 use editor::{BrokenRedirect, RedirectFailure};
 use explain::{ExplainRequest, ExplainableConfig};
 use routing::qualify;
-use routing::rule::{ExampleRequestValues, Rule, RuleSyntax};
+use routing::rule::{ExampleRequestValues, RequestMatching};
+use rule_language::{Rule, RuleSyntax};
 use util::url::{UrlParts, split_host_port};
 
 /// Follows each `redirectRegex` before and after an edit. Returns those that only fail afterwards.

@@ -8,7 +8,8 @@ use http::header::{CONTENT_TYPE, HeaderName};
 use proxy::EntryPointSettings;
 use routing::Route;
 use routing::compile::{CompileError, ObjectStatus, RouterInfo, effective_priority};
-use routing::rule::{RequestView, Rule, RuleSyntax};
+use routing::rule::{RequestMatching, RequestView};
+use rule_language::{Rule, RuleSyntax};
 use telemetry::ReasonCode;
 
 use crate::entry_point_checks::Admission;

@@ -11,8 +11,8 @@ use routing::layer4::{
     ConnectionRouteMatch, Layer4Client, Layer4Service, Layer4ServiceKind, TcpRoute, TcpRoutes,
     TcpTlsMode,
 };
-use routing::rule::TcpConnectionView;
 use routing::{EntryPointRoutes, ServerPool};
+use rule_language::TcpConnectionView;
 use telemetry::ReasonCode;
 use util::url::split_scheme;
 

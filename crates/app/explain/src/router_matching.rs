@@ -5,8 +5,9 @@ use std::sync::Arc;
 use config::decode_dynamic::ConfigObjectKind;
 use exchange::{ClientConnectionInfo, Request};
 use routing::index::{IndexedRouter, Takeover};
-use routing::rule::{RequestView, Rule};
+use routing::rule::{RequestMatching, RequestView};
 use routing::{Route, RouterIndex};
+use rule_language::Rule;
 
 use crate::{ExplainableConfig, Explanation, RouterStep};
 

@@ -4,7 +4,8 @@
 use config::dynamic::Configuration;
 use config::static_config::StaticConfiguration;
 use explain::ExplainRequest;
-use routing::rule::{ExampleRequest, ExampleRequestValues, Rule, RuleSyntax};
+use routing::rule::{ExampleRequest, ExampleRequestValues, RequestMatching};
+use rule_language::{Rule, RuleSyntax};
 
 pub(crate) fn example_requests(
     settings: &StaticConfiguration,

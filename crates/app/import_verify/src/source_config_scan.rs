@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
-use routing::rule::{ExampleRequestValues, Rule, RuleSyntax};
+use routing::rule::ExampleRequestValues;
+use rule_language::{Rule, RuleSyntax};
 use serde::{Deserialize, Serialize};
 
 use crate::OriginalProxy;

@@ -17,7 +17,7 @@
 //! - What other crates know about a middleware: `dynamic/middlewares/kinds.rs` has a row per kind,
 //!   `dynamic/middlewares/chain_effects.rs` knows members and paths, `secret_visitor.rs` finds
 //!   secrets and file names
-//! - The one model of access control: `protection/`
+//! - The one model of access control: `protection/`; the rule parser: `crates/base/rule_language/`
 //! - What an editor or a Docker host with a hostname limit may write: `host_limit/`
 //! - The lines of a `usersFile`: `users_file.rs`
 //! - The JSON that nodes exchange: `wire_format/`
@@ -58,7 +58,6 @@ pub mod secret_visitor;
 pub mod source_span;
 pub mod stable_encoding;
 pub mod static_config;
-pub mod suggest;
 mod unknown_key;
 pub mod users_file;
 pub mod wire_format;
@@ -71,6 +70,7 @@ pub use editable_name::validate_editable_name;
 pub use keyword::{Keyword, KeywordSet};
 pub use redact::{is_private_content, is_secret_name, redacted_rule, redacted_url};
 pub use unknown_key::UnknownKey;
+pub use util::suggest;
 
 /// The `User-Agent` of requests that Ferrovia originates. Bot protection and some APIs reject
 /// requests without one.

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use config::suggest;
-use routing::rule::{ConnectionRule, Rule, RuleSyntax};
+use rule_language::{ConnectionRule, Rule, RuleSyntax};
 
 /// One alternative of a rule. Each part is a valid matcher in the v3 syntax.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -1,5 +1,4 @@
-//! The rule language, the router index, and `compile()`, which turns a configuration into a
-//! [`RoutingSnapshot`].
+//! The router index, and `compile()`, which turns a configuration into a [`RoutingSnapshot`].
 //!
 //! All preparation happens before requests arrive: rules are parsed, references resolved,
 //! middlewares built and certificates loaded. A request then needs only a lookup. The crate has no
@@ -7,12 +6,12 @@
 //!
 //! Start at `compile/mod.rs`, which builds a snapshot.
 //!
-//! - Router selection: `index/mod.rs`, `rule/`; `ferrovia explain` traces it
+//! - Router selection: `index/mod.rs`; `ferrovia explain` traces it
 //! - Guards that cover other readings of a path: `index/takeover.rs`, `compile/router_access.rs`
 //! - What protects a request: `compile/protection.rs`; broken routers: `compile/fail_closed.rs`
 //! - A login's headers on other routers: `compile/foreign_identities.rs`, `identity_filter.rs`
-//! - Rule analysis for warnings: `rule/symbolic_condition.rs`, `rule/normal_form.rs`
-//! - TCP router rules: `layer4/`, `rule/tcp/`; built in `compile/layer4/`
+//! - Evaluating a rule: `rule/evaluation.rs`; parsing and analysis: `crates/base/rule_language/`
+//! - TCP routers: `layer4/`; built in `compile/layer4/`
 //! - Services and servers: `service.rs`, `endpoint.rs`
 //! - The server pool of HTTP, TCP and UDP load balancers: `pool/mod.rs`, `compile/server_pool.rs`
 //! - Avoiding a failing server: `pool/avoidance.rs`; waiting for a restart: `pool/restart.rs`

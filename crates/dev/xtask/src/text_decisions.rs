@@ -48,7 +48,7 @@ const RULE_ACCESSORS: [&str; 2] = ["rule.", "rule.text()."];
 /// The code whose subject is the text itself.
 const RULE_TEXT_READERS: [&str; 3] = [
     // The parser, and its hints for rules that do not parse.
-    "routing/src/rule/",
+    "rule_language/src/",
     // It rewrites the rules of a later release.
     "wire_format/rule_widening.rs",
     // It recognizes the exact text that the site form writes.
@@ -76,7 +76,7 @@ mod tests {
         finds("lint.rs", r#"entry.rule.text().to_ascii_lowercase().contains("clientip")"#, true);
         finds("lint.rs", r#"rule.matches("&&").count()"#, true);
         finds("lint.rs", "entry.rule.matches(&view)", false);
-        finds("routing/src/rule/lint.rs", "rule.contains('{')", false);
+        finds("rule_language/src/lint.rs", "rule.contains('{')", false);
     }
 
     #[test]

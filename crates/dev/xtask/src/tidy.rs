@@ -316,7 +316,7 @@ fn check_source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
         }
         if is_product && text_decisions::searches_rule(path, line) {
             report(
-                "searches the text of a rule; use ParsedRule, or ProtectionModel::reach".to_owned(),
+                "searches the text of a rule; use SyntaxTree, or ProtectionModel::reach".to_owned(),
             );
         }
         if let Some((_, utility)) =
@@ -340,7 +340,7 @@ const UTILITY_COPIES: [(&str, &str); 7] = [
     ("recursive(true).mode(0o700)", "system::create_private_directory"),
 ];
 /// Crates without sockets, threads, clock reads, locks and runtime.
-const PURE_CRATES: [&str; 9] = [
+const PURE_CRATES: [&str; 10] = [
     "availability",
     "balance",
     "codec",
@@ -348,6 +348,7 @@ const PURE_CRATES: [&str; 9] = [
     "config_edit",
     "exchange",
     "header_list",
+    "rule_language",
     "util",
     "waf",
 ];

@@ -9,7 +9,7 @@ use config::parse::{FileFormat, parse};
 use config::static_config::EntryPoint;
 use import::GeneratedFile;
 use routing::compile::{CompileInput, EntryPointInput, compile};
-use routing::rule::{ConnectionRule, Rule, RuleSyntax};
+use rule_language::{ConnectionRule, Rule, RuleSyntax};
 use util::url::{UrlParts, split_host_port};
 
 /// Returns parse errors, invalid ports and middlewares, and routers with an invalid rule or a

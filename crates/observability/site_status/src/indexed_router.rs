@@ -4,11 +4,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use config::dynamic::{AccessRestriction, Middleware, Router};
-use config::protection::ParsedRule;
 use control::ControlPlaneState;
 use routing::compile::{RouterInfo, RuntimeStatus};
-use routing::rule::{Rule, RuleSyntax};
 use routing::{Service, provider_of, qualify};
+use rule_language::{Rule, RuleSyntax, SyntaxTree};
 use telemetry::visits::VisitSubject;
 
 use crate::configuration::ConfigurationProblems;
@@ -145,7 +144,7 @@ impl IndexedRouter {
 
 /// Estimates how many conditions narrow a router to a part of its sites.
 pub(crate) fn condition_count(router: &Router) -> usize {
-    ParsedRule::parse(&router.rule).map_or(0, |rule| rule.conjunction_count())
+    SyntaxTree::parse(&router.rule).map_or(0, |rule| rule.conjunction_count())
 }
 
 /// Returns the hostnames in a router's own rule, sorted. Empty for an unknown router.

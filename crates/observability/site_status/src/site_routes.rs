@@ -10,8 +10,9 @@ use config::protection::Audience;
 use control::ControlPlaneState;
 use exchange::Stage;
 use routing::layer4::ConnectionRouteMatch;
-use routing::rule::{ExampleRequest, ExampleRequestValues, Rule, TcpConnectionView};
+use routing::rule::{ExampleRequest, ExampleRequestValues, RequestMatching};
 use routing::{EntryPointRoutes, Route, RouteTarget, RouterIndex, provider_of};
+use rule_language::{Rule, TcpConnectionView};
 use util::CompactSort;
 
 use crate::access::{SiteAccess, redirects_to_https};

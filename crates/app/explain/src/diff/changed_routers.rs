@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use routing::RouterIndex;
 use routing::index::IndexedRouter;
-use routing::rule::RuleSyntax;
+use rule_language::RuleSyntax;
 
 use super::effective_settings::EffectiveSettings;
 

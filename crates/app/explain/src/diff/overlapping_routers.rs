@@ -6,8 +6,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use routing::index::IndexedRouter;
-use routing::rule::{ExampleRequest, ExampleRequestValues, Rule};
+use routing::rule::{ExampleRequest, ExampleRequestValues};
 use routing::{RouteTarget, RouterIndex};
+use rule_language::Rule;
 
 /// The routers of both sides, indexed by host.
 pub(super) struct OverlapIndex<'a> {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use config::protection::ParsedRule;
 use proxy::EntryPointSettings;
 use routing::rule::ExampleRequestValues;
 use routing::{EntryPointRoutes, RouterIndex};
+use rule_language::SyntaxTree;
 use util::IpRange;
 
 use super::{ChangeKind, RoutingChange};
@@ -22,9 +22,10 @@ pub(super) fn compare(
         || sides.into_iter().flat_map(|it| it.tcp.routers(false).chain(it.tcp.routers(true)));
     let server_names: Vec<String> = routers().flat_map(|it| it.rule.certificate_names()).collect();
     // The first address of each range in a `ClientIP` matcher.
-    let rules = Vec::from_iter(routers().filter_map(|it| ParsedRule::parse(it.rule.text())));
-    let matchers = rules.iter().flat_map(ParsedRule::matchers).filter(|it| it.tests_address());
-    let ranges = matchers.flat_map(|it| &it.arguments).filter_map(|it| IpRange::parse_strict(it));
+    let rules = Vec::from_iter(routers().filter_map(|it| SyntaxTree::parse(it.rule.text())));
+    let matchers = rules.iter().flat_map(SyntaxTree::matchers).filter(|it| it.tests_address());
+    let ranges =
+        matchers.flat_map(|it| it.text_arguments()).filter_map(|it| IpRange::parse_strict(&it));
     let ranges: BTreeSet<IpAddr> = ranges.map(|range| range.first()).collect();
     let default_client = ExplainRequest::default().client_ip().ok();
     let clients: Vec<IpAddr> = default_client.into_iter().chain(ranges).take(CLIENTS_MAX).collect();

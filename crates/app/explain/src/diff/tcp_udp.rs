@@ -9,7 +9,7 @@ use std::rc::Rc;
 use proxy::{EntryPointSettings, ListenerProtocol};
 use routing::compile::ObjectStatus;
 use routing::qualify;
-use routing::rule::{ConnectionRule, RuleSyntax};
+use rule_language::{ConnectionRule, RuleSyntax};
 use serde_json::{Value, json};
 
 use super::effective_settings::to_json;

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use rule_language::SyntaxTree;
 use serde::de::DeserializeOwned;
 
 use super::section_decoder::with_named;
@@ -14,7 +15,6 @@ use crate::diagnostic::{Diagnostic, SourceLocation};
 use crate::diagnostic_cause::Cause;
 use crate::dynamic::{Configuration, Router};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
-use crate::protection::ParsedRule;
 use crate::suggest;
 use crate::unknown_key::is_near_miss;
 
@@ -137,7 +137,7 @@ fn replace_lost_priority(objects: &mut Configuration, name: &str, router: &Confi
 /// The highest one closes all that the router may have taken. But a catch-all for error pages, or a
 /// site's plain router, has a priority in order to lose, and would close every site above it.
 pub fn lost_priority(rule: &str, lists_checks: bool) -> i64 {
-    let is_meant_to_lose = ParsedRule::parse(rule).is_some_and(|rule| {
+    let is_meant_to_lose = SyntaxTree::parse(rule).is_some_and(|rule| {
         rule.matches_everything() || rule.tests_only_hostnames() && !lists_checks
     });
     if is_meant_to_lose { -Router::PRIORITY_MAX } else { Router::PRIORITY_MAX }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use rule_language::{RuleMatcher, SyntaxTree};
+
 use super::address_set::AddressSet;
 use super::admission::Admission;
-use super::parsed_rule::{PEER_IP, ParsedRule, RuleMatcher};
 use super::reach::Audience;
 
 /// One way through. A request must meet all its parts, and a router has a list of alternatives.
@@ -40,15 +41,15 @@ impl Passage {
         Self { limit, ..Self::open() }
     }
 
-    pub(super) fn through_rule(rule: &ParsedRule, is_negated: bool) -> Vec<Self> {
+    pub(super) fn through_rule(rule: &SyntaxTree, is_negated: bool) -> Vec<Self> {
         match (rule, is_negated) {
-            (ParsedRule::Matcher(matcher), _) => vec![Self::through_matcher(matcher, is_negated)],
-            (ParsedRule::Not(inner), _) => Self::through_rule(inner, !is_negated),
-            (ParsedRule::All(parts), false) | (ParsedRule::Any(parts), true) => {
+            (SyntaxTree::Matcher(matcher), _) => vec![Self::through_matcher(matcher, is_negated)],
+            (SyntaxTree::Not(inner), _) => Self::through_rule(inner, !is_negated),
+            (SyntaxTree::All(parts), false) | (SyntaxTree::Any(parts), true) => {
                 let parts = parts.iter().map(|part| Self::through_rule(part, is_negated));
                 intersect_all(parts.collect())
             }
-            (ParsedRule::Any(parts), false) | (ParsedRule::All(parts), true) => limit_count(
+            (SyntaxTree::Any(parts), false) | (SyntaxTree::All(parts), true) => limit_count(
                 parts.iter().flat_map(|it| Self::through_rule(it, is_negated)).collect(),
             ),
         }
@@ -89,13 +90,13 @@ impl Passage {
             let condition = format!("{}{matcher}", if is_negated { "!" } else { "" });
             return Self { conditions: vec![condition], ..Self::open() };
         }
-        let Some(listed) = AddressSet::parse(&matcher.arguments) else {
+        let Some(listed) = AddressSet::parse(&matcher.text_arguments()) else {
             return Self::limited_to(Audience::Unknown);
         };
         let addresses = if is_negated { listed.complement() } else { listed };
-        match matcher.name.as_str() {
-            PEER_IP => Self { peers: addresses, ..Self::open() },
-            _ => Self { clients: addresses, ..Self::open() },
+        match matcher.tests_peer_address() {
+            true => Self { peers: addresses, ..Self::open() },
+            false => Self { clients: addresses, ..Self::open() },
         }
     }
 

@@ -6,7 +6,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::parsed_rule::{ParsedRule, RuleMatcher};
+use rule_language::{RuleMatcher, SyntaxTree};
+
 use super::passage::{self, Passage, PathHandling};
 use super::search::CheckSearch;
 use super::{AccessCheck, Protection, ProtectionModel, RouterView};
@@ -100,7 +101,7 @@ impl<M: ProtectionModel> ReachSearch<'_, M> {
             arrival.entry_points = router.entry_points.to_vec();
             arrivals.push(arrival);
         }
-        let matches = match ParsedRule::parse(router.rule) {
+        let matches = match SyntaxTree::parse(router.rule) {
             Some(rule) => Passage::through_rule(&rule, false),
             None => vec![Passage::limited_to(Audience::Unknown)],
         };
@@ -154,7 +155,8 @@ impl<M: ProtectionModel> ReachSearch<'_, M> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte);
         let is_comparable =
             self.path_rewrites.is_empty() && !path.is_empty() && path.bytes().all(is_plain);
-        let prefix = RuleMatcher { name: "pathprefix".to_owned(), arguments: vec![path.clone()] };
+        let prefix =
+            RuleMatcher { name: "pathprefix".to_owned(), arguments: vec![path.clone().into()] };
         let mut conditions = passage.conditions.clone();
         conditions.extend(is_comparable.then(|| prefix.to_string()));
         let all = BTreeSet::from_iter(&conditions);

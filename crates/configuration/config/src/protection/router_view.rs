@@ -1,6 +1,7 @@
 //! The settings that HTTP and TCP routers have in common.
 
-use super::parsed_rule::{ParsedRule, may_test_address};
+use rule_language::{SyntaxTree, may_test_address};
+
 use crate::decode_dynamic::ConfigObjectKind;
 use crate::dynamic::{Configuration, Router, TcpRouter};
 
@@ -57,8 +58,8 @@ impl<'a> RouterView<'a> {
     /// Spaces, quotes and the case of matchers make no difference.
     fn has_same_rule(&self, other: &Self) -> bool {
         self.rule == other.rule
-            || ParsedRule::parse(self.rule)
-                .is_some_and(|own| Some(own) == ParsedRule::parse(other.rule))
+            || SyntaxTree::parse(self.rule)
+                .is_some_and(|own| Some(own) == SyntaxTree::parse(other.rule))
     }
 }
 

@@ -10,9 +10,8 @@ use std::sync::LazyLock;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::untyped::{
-    MASK, has_password_hash, is_private_content, is_secret_header, mask_credentials,
-};
+use super::untyped::{has_password_hash, is_private_content, mask_credentials};
+use super::{MASK, is_secret_header};
 use crate::decode::option_tree::{OptionKind, OptionTree};
 use crate::decode::schema::list_options;
 use crate::secret_resource_refs::StringOptionKind;

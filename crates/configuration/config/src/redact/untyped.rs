@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
+use rule_language::redacted_rule;
 use serde_json::Value;
+use util::secret_names::{MASK, is_secret_header, is_secret_name};
 
-use super::matchers::redacted_rule;
 use crate::line_nesting::IndentedText;
-use crate::suggest;
 
 /// Applies [`redact_line`] to each line of `text`.
 pub fn redact_lines(text: &str) -> String {
@@ -102,21 +102,6 @@ fn trailing_key(text: &str) -> &str {
     text.rsplit(|character| !is_of_key(character)).next().unwrap_or_default()
 }
 
-/// Returns `true` if a key or header name suggests a secret value. Matches misspelled keys too,
-/// because diagnostics quote them.
-pub fn is_secret_name(key: &str) -> bool {
-    let key = key.to_lowercase();
-    SECRET_SUBSTRINGS.iter().any(|part| key.contains(part))
-        || key.ends_with("key")
-        || key.starts_with("x-") && key.ends_with("-auth")
-        || key.len() <= 16 && suggest::nearest(&key, SECRET_KEYS).is_some()
-}
-
-/// Returns `true` if the header `name` has a secret value.
-pub fn is_secret_header(name: &str) -> bool {
-    name.eq_ignore_ascii_case("cookie") || is_secret_name(name)
-}
-
 /// Returns `url`, or a message that quotes URLs or rules, with their credentials masked as `***`.
 pub fn redacted_url(url: &str) -> Cow<'_, str> {
     mask_credentials(url).map_or(Cow::Borrowed(url), Cow::Owned)
@@ -177,7 +162,6 @@ fn mask_secret_parameters(line: &str) -> String {
     text
 }
 
-pub const MASK: &str = "***";
 /// Prefixes of `htpasswd` hashes.
 const HASH_PREFIXES: [&str; 6] = ["$2a$", "$2b$", "$2x$", "$2y$", "$apr1$", "{SHA}"];
 /// Prefixes of MD5, SHA-256 and SHA-512 `crypt` hashes, with the lengths of their checksums.
@@ -185,8 +169,6 @@ const CRYPT_FORMATS: [(&str, usize); 3] = [("$1$", 22), ("$5$", 43), ("$6$", 86)
 /// The maximum nesting depth of a file.
 const PARENTS_MAX: usize = 100;
 const PUBLIC_PEM_LABELS: [&str; 4] = ["CERTIFICATE", "PUBLIC KEY", "RSA PUBLIC KEY", "X509 CRL"];
-const SECRET_SUBSTRINGS: [&str; 5] = ["password", "secret", "token", "credential", "authorization"];
-const SECRET_KEYS: [&str; 4] = ["password", "secret", "token", "users"];
 
 #[cfg(test)]
 mod tests {

@@ -307,7 +307,7 @@ async fn is_abandoned(
             config::dynamic::RouterTls { cert_resolver: (*name).to_owned(), ..Default::default() };
         let router = config::dynamic::Router { tls: Some(tls), ..Default::default() }.into();
         let rule =
-            routing::rule::Rule::parse(rule, routing::rule::RuleSyntax::V3).ok().map(Arc::new);
+            rule_language::Rule::parse(rule, rule_language::RuleSyntax::V3).ok().map(Arc::new);
         let info = routing::compile::RouterInfo { router, rule, ..Default::default() };
         runtime.routers.insert((*name).to_owned(), info);
     }
@@ -369,7 +369,7 @@ impl CleanupNode {
         for rule in rules {
             let router =
                 config::dynamic::Router { tls: Some(Default::default()), ..Default::default() };
-            let parsed = routing::rule::Rule::parse(rule, routing::rule::RuleSyntax::V3);
+            let parsed = rule_language::Rule::parse(rule, rule_language::RuleSyntax::V3);
             let info = routing::compile::RouterInfo {
                 router: router.into(),
                 rule: parsed.ok().map(Arc::new),

@@ -13,7 +13,7 @@ use control::{ControlPlaneState, OnDemandCertificateManager};
 use provider_api::{ProviderSignal, UnmergedProviderConfig};
 use rcgen::KeyPair;
 use routing::compile::{RouterInfo, RuntimeStatus};
-use routing::rule::{Rule, RuleSyntax};
+use rule_language::{Rule, RuleSyntax};
 use serde_json::Value;
 use storage::store::MemoryStore;
 use tls::{OnDemandCertificates, OnDemandLookupOutcome};

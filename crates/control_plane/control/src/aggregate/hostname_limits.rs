@@ -11,12 +11,11 @@ use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Router;
 use config::host_limit::{pattern_covers_host, patterns_overlap};
-use config::protection::ParsedRule;
 use config::static_config::{Docker, StaticConfiguration};
 use provider_api::host_regexp;
 use routing::compile::effective_priority;
 use routing::provider_of;
-use routing::rule::{ConnectionRule, Rule, RuleSyntax};
+use rule_language::{ConnectionRule, Rule, RuleSyntax, SyntaxTree};
 
 use super::MergedConfig;
 
@@ -134,7 +133,7 @@ fn narrow<'n>(
     }
     let mut narrowed = router.clone();
     // Each round of a rollback enforces the limits again.
-    let parsed = ParsedRule::parse(&router.rule).zip(ParsedRule::parse(&scope));
+    let parsed = SyntaxTree::parse(&router.rule).zip(SyntaxTree::parse(&scope));
     if !parsed.is_some_and(|(rule, scope)| rule.conditions().ends_with(scope.conditions())) {
         narrowed.priority = effective_priority(router);
         narrowed.rule = format!("({}) && {scope}", router.rule);
@@ -144,7 +143,7 @@ fn narrow<'n>(
 
 #[cfg(test)]
 mod tests {
-    use routing::rule::{Rule, RuleSyntax};
+    use rule_language::{Rule, RuleSyntax};
 
     use crate::evaluate::{EvaluatedConfig, evaluate_next};
     use crate::testing::{built_in_services, parse_static_config, provider_update};

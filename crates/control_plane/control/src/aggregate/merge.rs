@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, RejectedObject, WrittenAccess};
 use config::dynamic::{Configuration, Named, ObjectMap, Router, TcpRouter};
-use config::protection::ParsedRule;
 use config::{Diagnostic, SourceLocation};
 use provider_api::MergedProviderConfig;
 use routing::compile::CompileError;
 use routing::qualify;
+use rule_language::SyntaxTree;
 
 use super::entry_point_defaults::ExpandedRouters;
 use super::flag_guards::FlagGuards;
@@ -382,7 +382,7 @@ impl MergedConfig {
 fn would_close_every_site(router: &TcpRouter) -> bool {
     router.entry_points.is_empty()
         && router.priority <= 0
-        && ParsedRule::parse(&router.rule).is_some_and(|rule| rule.matches_everything())
+        && SyntaxTree::parse(&router.rule).is_some_and(|rule| rule.matches_everything())
 }
 
 /// Collects and appends, which takes linear time, unlike individual inserts.

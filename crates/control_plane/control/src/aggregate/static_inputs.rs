@@ -13,7 +13,7 @@ use config::static_config::{
 };
 use routing::DeniedEncodedPathCharacters;
 use routing::compile::{CompileInput, EntryPointInput};
-use routing::rule::{ConnectionRule, Rule, RuleSyntax};
+use rule_language::{ConnectionRule, Rule, RuleSyntax};
 
 use crate::BuiltInServices;
 

@@ -12,11 +12,11 @@ use std::sync::Arc;
 use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{Configuration, Router, TcpRouter, TlsOptions};
-use config::protection::{ParsedRule, Protection, ProtectionModel, RouterView};
+use config::protection::{Protection, ProtectionModel, RouterView};
 use provider_api::MergedProviderConfig;
 use routing::compile::{CompileInput, effective_priority};
-use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
 use routing::{provider_of, qualify};
+use rule_language::{ConnectionRule, Rule, RuleSyntax, SyntaxTree, default_priority};
 
 use crate::ExportedProviderConfig;
 use crate::aggregate::{
@@ -191,8 +191,8 @@ impl<'a> Route<'a> {
         let syntax = rule_syntax(&router.rule_syntax, input);
         let rule = ConnectionRule::parse(&router.rule, syntax).ok()?;
         // With `!` or `||`, a rule may match other names than those that it has.
-        let parsed = ParsedRule::parse(&router.rule)?;
-        let is_plain = parsed.conditions().iter().all(|it| matches!(it, ParsedRule::Matcher(_)));
+        let parsed = SyntaxTree::parse(&router.rule)?;
+        let is_plain = parsed.conditions().iter().all(|it| matches!(it, SyntaxTree::Matcher(_)));
         let names = rule.server_names().iter().filter(|_| is_plain);
         Some(Self {
             name,

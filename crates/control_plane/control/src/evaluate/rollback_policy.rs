@@ -11,8 +11,8 @@ use config::dynamic::{AccessRestriction, ClientAuth, middleware_kind};
 use config::protection::{AccessCheck, Protection, ProtectionModel, RouterView};
 use config::suggest;
 use provider_api::MergedProviderConfig;
-use routing::rule::Rule;
 use routing::{qualify, split_name};
+use rule_language::Rule;
 
 use super::fail_closed::{FailClosedPolicy, needs_unparsable_service};
 use super::grace_periods::GracePeriods;

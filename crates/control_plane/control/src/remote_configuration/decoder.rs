@@ -13,7 +13,7 @@ use config::dynamic::Configuration;
 use config::wire_format::{
     WireFormatVersion, insert_object, router_skeleton, rule_widening, section_path,
 };
-use routing::rule::{ConnectionRule, Rule, RuleSyntax};
+use rule_language::{ConnectionRule, Rule, RuleSyntax};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 

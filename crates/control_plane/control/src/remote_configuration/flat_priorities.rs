@@ -10,7 +10,7 @@ use config::dynamic::{ObjectMap, Router};
 use routing::compile::{effective_priority, has_generated_name};
 use routing::index::{ClaimingRouter, flatten_claims};
 use routing::provider_of;
-use routing::rule::{Rule, RuleSyntax};
+use rule_language::{Rule, RuleSyntax};
 
 use crate::evaluate::EvaluatedConfig;
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use config::dynamic::{ObjectMap, Router};
-use routing::rule::{Rule, RuleSyntax};
+use rule_language::{Rule, RuleSyntax};
 
 /// The job of a router below a site's own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

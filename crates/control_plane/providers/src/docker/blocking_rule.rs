@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use config::host_limit::patterns_overlap;
 use go_compat::go_expression::{self, GoExpression, GoOperand, go_string};
 use provider_api::host_regexp;
-use routing::rule::{Rule, RuleSyntax};
+use rule_language::{Rule, RuleSyntax};
 
 /// Returns a rule for the requests that `text` matches within the limit, or `None` if there clearly
 /// are none. A rule that had to change claims no hostname, so it conflicts with no other provider.

@@ -12,7 +12,7 @@ use config::dynamic::{HttpConfiguration, Middleware, Router, RouterTls, Service}
 use config::host_limit::{allowlist, pattern_covers_host};
 use config::labels::Labels;
 use config::{Diagnostic, SourceLocation};
-use routing::rule::{Rule, RuleSyntax};
+use rule_language::{Rule, RuleSyntax};
 use serde::Serialize;
 
 use super::blocking_rule::blocking_rule;

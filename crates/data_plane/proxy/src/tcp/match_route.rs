@@ -8,7 +8,7 @@ use std::time::Instant;
 use codec::client_hello::{ClientHello, ClientHelloReader};
 use routing::EntryPointRoutes;
 use routing::layer4::{ConnectionRouteMatch, TcpRoute, TcpTlsMode};
-use routing::rule::TcpConnectionView;
+use rule_language::TcpConnectionView;
 
 use super::postgres;
 use crate::coarse_clock::DeadlineTimer;

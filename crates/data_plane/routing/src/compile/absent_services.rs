@@ -12,7 +12,8 @@
 //! For a catch-all, any missing service counts as absent, because it would close every site.
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::protection::{ParsedRule, Protection, ProtectionModel, RouterView};
+use config::protection::{Protection, ProtectionModel, RouterView};
+use rule_language::SyntaxTree;
 
 use super::CompileInput;
 use super::error::CompileError;
@@ -40,7 +41,7 @@ impl AbsentService {
         // A router with a second, unknown entry point works on the first.
         let mut faults = errors.iter().filter(|it| it.code != "unknown-entry-point").peekable();
         let is_catch_all =
-            || ParsedRule::parse(router.rule).is_some_and(|it| it.matches_everything());
+            || SyntaxTree::parse(router.rule).is_some_and(|it| it.matches_everything());
         let is_absence = |error: &CompileError| {
             error.is_absence || error.code == "unknown-service" && is_catch_all()
         };
@@ -107,5 +108,5 @@ impl AbsentService {
 
 /// Returns `true` if a rule selects whole sites. ``PathPrefix(`/`)`` excludes nothing.
 fn names_only_hostnames(rule: &str) -> bool {
-    ParsedRule::parse(rule).is_some_and(|rule| rule.tests_only_hostnames())
+    SyntaxTree::parse(rule).is_some_and(|rule| rule.tests_only_hostnames())
 }

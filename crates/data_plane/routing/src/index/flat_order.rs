@@ -12,8 +12,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use config::dynamic::{ApiOrder, MatchRank, RouteClaim, Router};
-use config::protection::ParsedRule;
 use foldhash::{HashMap, HashSet};
+use rule_language::SyntaxTree;
 
 use super::Placement;
 use crate::compile::effective_priority;
@@ -172,11 +172,11 @@ fn keys<'a>(router: &ClaimingRouter<'a>) -> Vec<(Hostname<'a>, &'a PathKey)> {
 }
 
 fn host_regexes(rule: &Rule) -> Vec<String> {
-    let Some(parsed) = ParsedRule::parse(rule.text()) else { return Vec::new() };
+    let Some(parsed) = SyntaxTree::parse(rule.text()) else { return Vec::new() };
     // A listener's exclusions are negated, and say nothing about the route's own hostnames.
-    let conditions = parsed.conditions().iter().filter(|it| !matches!(it, ParsedRule::Not(_)));
-    let matchers = conditions.flat_map(ParsedRule::matchers).filter(|it| it.name == "hostregexp");
-    matchers.flat_map(|matcher| matcher.arguments.clone()).collect()
+    let conditions = parsed.conditions().iter().filter(|it| !matches!(it, SyntaxTree::Not(_)));
+    let matchers = conditions.flat_map(SyntaxTree::matchers).filter(|it| it.name == "hostregexp");
+    matchers.flat_map(|matcher| matcher.text_arguments()).collect()
 }
 
 /// The highest priority for each exact path and each prefix.

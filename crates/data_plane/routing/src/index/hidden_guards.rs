@@ -5,8 +5,8 @@
 
 use super::bucket::Bucket;
 use super::{Candidate, IndexedRouter, RouterIndex};
-use crate::rule::RequestView;
 use crate::rule::narrowing::Narrowing;
+use crate::rule::{RequestMatching, RequestView};
 
 /// The routers of one index for a request's host.
 #[derive(Clone, Copy)]

@@ -51,7 +51,7 @@ pub use self::shadowed_routers::ShadowedRouter;
 pub use self::takeover::{Takeover, TakeoverCause};
 use crate::Route;
 use crate::rule::index_key::{HostKey, PathKey};
-use crate::rule::{RequestView, Rule};
+use crate::rule::{RequestMatching, RequestView, Rule};
 
 /// A router in the index.
 #[derive(Clone)]

@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::{IndexedRouter, RouterIndex};
-use crate::rule::{ExampleRequest, ExampleRequestValues, RequestView, UNNAMED_HOST};
+use crate::rule::{
+    ExampleRequest, ExampleRequestValues, RequestMatching, RequestView, UNNAMED_HOST,
+};
 
 /// Three routers, by descending priority.
 #[derive(Clone, Copy)]

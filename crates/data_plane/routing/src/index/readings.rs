@@ -8,8 +8,8 @@ use util::path_readings::{self, PathReading, PathTooLongError, ReadingKind};
 use super::IndexedRouter;
 use super::hidden_guards::HostRouters;
 use super::router_access::AccessDetails;
-use crate::rule::RequestView;
 use crate::rule::literal_path::{LiteralPath, Variation};
+use crate::rule::{RequestMatching, RequestView};
 
 /// Another routing path for a request.
 pub(super) struct Reading {

@@ -4,8 +4,8 @@
 
 use super::bucket::Bucket;
 use super::{Candidate, IndexedRouter};
-use crate::rule::RequestView;
 use crate::rule::index_key::PathKey;
+use crate::rule::{RequestMatching, RequestView};
 
 /// The state of one lookup.
 pub(super) struct Search<'a, 'v, F> {

@@ -19,8 +19,8 @@ use super::bucket::Bucket;
 use super::hidden_guards::HostRouters;
 use super::readings::{self, Change, Reading};
 use super::{IndexedRouter, RouterIndex, ambiguous_route};
-use crate::rule::RequestView;
 use crate::rule::literal_path::Variation;
+use crate::rule::{RequestMatching, RequestView};
 
 /// A request goes to another router than the order has chosen.
 pub struct Takeover<'a> {

@@ -2,7 +2,7 @@
 
 use super::{IndexedRouter, RouterIndex, Takeover};
 use crate::rule::index_key::{HostKey, IndexKey};
-use crate::rule::{ExampleRequest, ExampleRequestValues, UNNAMED_HOST};
+use crate::rule::{ExampleRequest, ExampleRequestValues, RequestMatching, UNNAMED_HOST};
 
 impl RouterIndex {
     /// Tries the requests that the rules spell out, and returns at most one for each router.

@@ -12,13 +12,10 @@ use std::sync::Arc;
 use exchange::{Authority, ClientConnectionInfo, Request};
 use http::{HeaderName, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use rule_language::symbolic_condition::{Pattern, Term, is_host_character};
+use rule_language::{HttpMatcher, MatcherNode, Rule};
 use util::IpRange;
 use util::percent;
-
-use crate::rule::matcher_tree::MatcherNode;
-use crate::rule::matchers::HttpMatcher;
-use crate::rule::symbolic_condition::{Pattern, Term, is_host_character};
-use crate::rule::{RequestView, Rule};
 
 /// An example request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -84,22 +81,6 @@ impl ExampleRequest {
     }
 }
 
-impl Rule {
-    /// Returns `true` if the rule matches the example.
-    pub fn matches_example(&self, example: &ExampleRequest) -> bool {
-        let connection = example.build_connection_info(&"".into());
-        example
-            .to_request()
-            .is_some_and(|request| self.matches(&RequestView::new(&request, &connection)))
-    }
-
-    /// Returns `true` if the rule could match this host and routing path. This cheap test excludes
-    /// most rules.
-    pub fn may_match(&self, host: &str, path: &[u8]) -> bool {
-        self.index_keys.iter().any(|key| key.host.matches(host) && key.path.matches(path))
-    }
-}
-
 impl ExampleRequestValues {
     /// Collects the values that the rules mention.
     pub fn from_rules<'a>(rules: impl IntoIterator<Item = &'a Rule>) -> Self {
@@ -112,7 +93,7 @@ impl ExampleRequestValues {
             client_ips: BTreeSet::new(),
         };
         for rule in rules {
-            values.add_node(&rule.root);
+            values.add_node(rule.root());
         }
         values
     }
@@ -200,14 +181,14 @@ impl ExampleRequestValues {
 
     fn add_node(&mut self, node: &MatcherNode) {
         match node {
-            MatcherNode::Leaf { matcher, .. } => self.add_terms(&**matcher),
+            MatcherNode::Leaf { matcher, .. } => self.add_terms(matcher),
             MatcherNode::All(nodes) | MatcherNode::Any(nodes) => {
                 nodes.iter().for_each(|node| self.add_node(node));
             }
         }
     }
 
-    fn add_terms(&mut self, matcher: &dyn HttpMatcher) {
+    fn add_terms(&mut self, matcher: &HttpMatcher) {
         for term in matcher.terms() {
             match term {
                 Term::Anything | Term::Nothing(_) | Term::SomeHost | Term::Other => {}

@@ -8,11 +8,10 @@ use std::cell::OnceCell;
 use std::net::IpAddr;
 
 use exchange::{ClientConnectionInfo, Request};
+use go_compat::go_expression::go_string as go_text;
 use http::HeaderName;
-
+use rule_language::symbolic_condition::is_reserved;
 use util::percent;
-
-use crate::rule::go_text;
 
 /// The request as matchers see it.
 pub struct RequestView<'a> {
@@ -239,11 +238,6 @@ fn parse_query(query: &str, separator: u8) -> Vec<Parameter<'_>> {
             Some((percent::decode_form_strict(key)?, percent::decode_form_strict(value)?))
         })
         .collect()
-}
-
-/// RFC 3986 section 2.2, and the percent sign itself.
-pub(super) fn is_reserved(byte: u8) -> bool {
-    b":/?#[]@!$&'()*+,;=%".contains(&byte)
 }
 
 /// The limit of Go's `net/url`.

@@ -1,4 +1,5 @@
-//! Compatibility tests against the results of Traefik 3.7.15 for the same rules and requests.
+//! Tests that evaluate rules against requests.
 
 mod matching;
-mod parse_errors;
+mod mismatch;
+mod normal_form;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use config::protection::ParsedRule;
 use routing::EntryPointRoutes;
-use routing::rule::{ExampleRequestValues, Rule, RuleSyntax};
+use routing::rule::ExampleRequestValues;
+use rule_language::{Rule, RuleSyntax, SyntaxTree};
 use util::IpRange;
 
 #[derive(Default)]
@@ -21,9 +21,12 @@ impl ConnectionValues {
         for router in sides.flat_map(|it| it.tcp.routers(false).chain(it.tcp.routers(true))) {
             let names = router.rule.certificate_names().into_iter();
             values.server_names.extend(names.map(|name| name.replacen('*', "any", 1)));
-            let Some(rule) = ParsedRule::parse(router.rule.text()) else { continue };
+            let Some(rule) = SyntaxTree::parse(router.rule.text()) else { continue };
             for matcher in rule.matchers() {
-                matcher.arguments.iter().for_each(|it| values.add_argument(&matcher.name, it));
+                matcher
+                    .text_arguments()
+                    .iter()
+                    .for_each(|it| values.add_argument(&matcher.name, it));
             }
         }
         values

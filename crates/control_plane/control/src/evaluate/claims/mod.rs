@@ -25,11 +25,11 @@ use std::sync::Arc;
 use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind as Kind, DecodedConfig, lost_priority};
 use config::dynamic::{Router, TcpRouter};
-use config::protection::{ParsedRule, RouterView};
+use config::protection::RouterView;
 use provider_api::MergedProviderConfig;
 use routing::compile::{Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
-use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
 use routing::{RoutingSnapshot, split_name};
+use rule_language::{ConnectionRule, Rule, RuleSyntax, SyntaxTree, default_priority};
 
 pub(super) use self::rolled_back::NewestRouters;
 use self::takeovers::find_closed_takeovers;
@@ -139,7 +139,7 @@ fn bound_hosts(
         return vec![alternative];
     }
     let matches_everything =
-        |rule: &str| ParsedRule::parse(rule).is_some_and(|it| it.matches_everything());
+        |rule: &str| SyntaxTree::parse(rule).is_some_and(|it| it.matches_everything());
     if matches_everything(&alternative.to_rule()) {
         return Vec::new();
     }

@@ -11,8 +11,8 @@ use config::dynamic::Router;
 use config::protection::RouterView;
 use provider_api::MergedProviderConfig;
 use routing::compile::default_tcp_priority;
-use routing::rule::{Rule, default_priority};
 use routing::split_name;
+use rule_language::{Rule, default_priority};
 
 use super::ClaimInput;
 use super::written_router::{match_of, match_of_tcp};

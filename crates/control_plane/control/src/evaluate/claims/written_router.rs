@@ -9,8 +9,8 @@ use config::protection::{ProtectionModel, RouterView};
 use config::{SourceLocation, suggest};
 use provider_api::{MergedProviderConfig, UnloadedFile};
 use routing::compile::ObjectStatus;
-use routing::rule::ConnectionRule;
 use routing::{provider_of, qualify, split_name};
+use rule_language::ConnectionRule;
 
 use super::ClaimInput;
 use crate::aggregate::{Claimant, MergedConfig, ObjectId};

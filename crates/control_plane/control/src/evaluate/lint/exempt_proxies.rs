@@ -8,7 +8,8 @@ use config::protection::RouterView;
 use config::static_config::EntryPoint;
 use routing::RouterIndex;
 use routing::index::IndexedRouter;
-use routing::rule::{ExampleRequest, ExampleRequestValues, Rule};
+use routing::rule::{ExampleRequest, ExampleRequestValues, RequestMatching};
+use rule_language::Rule;
 use util::{IpRange, is_private_address};
 
 use super::middleware_chains::ChainMember;

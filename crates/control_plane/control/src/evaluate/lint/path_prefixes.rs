@@ -1,7 +1,7 @@
 //! Tracks the possible request paths through a middleware chain.
 
 use config::dynamic::{Middleware, MiddlewarePathEffect};
-use routing::rule::{RequiredPathPrefix, Rule};
+use rule_language::{RequiredPathPrefix, Rule};
 
 /// The prefixes that a path can start with, or `None` if unknown.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use config::decode_dynamic::ConfigObjectKind;
 use routing::compile::ObjectStatus;
 use routing::index::{IndexedRouter, ShadowedRouter, Takeover, TakeoverCause};
-use routing::rule::{MatcherLint, MatcherLintKind, Rule};
 use routing::{EntryPointRoutes, RouteTarget, RouterIndex, provider_of};
+use rule_language::{MatcherLint, MatcherLintKind, Rule};
 
 use super::{INGRESS_NGINX, Linter, is_user_defined, router_id};
 use crate::aggregate::ObjectId;

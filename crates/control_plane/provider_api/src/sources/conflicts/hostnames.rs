@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use config::host_limit::patterns_overlap;
-use config::protection::{ParsedRule, RuleMatcher};
+use rule_language::{RuleMatcher, SyntaxTree};
 
 /// The hostnames that some rules name, in lowercase.
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub(super) struct NamedHostnames {
 
 impl NamedHostnames {
     pub(super) fn add(&mut self, rule: &str) {
-        let hostnames = match ParsedRule::parse(rule) {
+        let hostnames = match SyntaxTree::parse(rule) {
             Some(rule) => limiting_hostnames(&rule),
             None => possible_hostnames(rule),
         };
@@ -40,7 +40,7 @@ impl NamedHostnames {
         if has_lost_hostnames(text) && text.contains('(') {
             return (!self.has_all).then(|| text.to_owned());
         }
-        let rule = ParsedRule::parse(text);
+        let rule = SyntaxTree::parse(text);
         let hostnames =
             rule.as_ref().map_or_else(|| possible_hostnames(text), limiting_hostnames)?;
         if !hostnames.iter().any(|hostname| self.contains(hostname)) {
@@ -69,20 +69,21 @@ impl NamedHostnames {
 
     /// The result must not mention a removed hostname: a router's TLS options and certificate
     /// apply to all that its rule names.
-    fn print_without(&self, rule: &ParsedRule) -> Option<String> {
+    fn print_without(&self, rule: &SyntaxTree) -> Option<String> {
         match rule {
-            ParsedRule::Matcher(matcher) if is_host_matcher(matcher) => {
+            SyntaxTree::Matcher(matcher) if is_host_matcher(matcher) => {
                 let mut rest = matcher.clone();
-                rest.arguments.retain(|hostname| !self.contains(&normalize(hostname)));
+                rest.arguments
+                    .retain(|it| !self.contains(&normalize(&String::from_utf8_lossy(it))));
                 (!rest.arguments.is_empty()).then(|| rest.to_string())
             }
-            ParsedRule::Matcher(matcher) => Some(matcher.to_string()),
-            ParsedRule::Not(inner) => Some(format!("!({})", Self::default().print_without(inner)?)),
-            ParsedRule::All(parts) => {
+            SyntaxTree::Matcher(matcher) => Some(matcher.to_string()),
+            SyntaxTree::Not(inner) => Some(format!("!({})", Self::default().print_without(inner)?)),
+            SyntaxTree::All(parts) => {
                 let parts: Option<Vec<_>> = parts.iter().map(|it| self.print_without(it)).collect();
                 Some(parts?.join(" && "))
             }
-            ParsedRule::Any(parts) => {
+            SyntaxTree::Any(parts) => {
                 let parts = Vec::from_iter(parts.iter().filter_map(|it| self.print_without(it)));
                 (!parts.is_empty()).then(|| format!("({})", parts.join(" || ")))
             }
@@ -98,37 +99,38 @@ pub(super) fn enclosing_wildcards(hostname: &str) -> impl Iterator<Item = String
 
 /// Returns `true` if a rule can match a request with any hostname only because it is broken.
 fn has_lost_hostnames(text: &str) -> bool {
-    let Some(rule) = ParsedRule::parse(text) else { return possible_hostnames(text).is_none() };
+    let Some(rule) = SyntaxTree::parse(text) else { return possible_hostnames(text).is_none() };
     let is_empty = |matcher: &RuleMatcher| {
         is_host_matcher(matcher)
-            && (matcher.arguments.is_empty() || matcher.arguments.iter().any(String::is_empty))
+            && (matcher.arguments.is_empty() || matcher.arguments.iter().any(Vec::is_empty))
     };
     rule.matchers().into_iter().any(is_empty)
 }
 
 /// Returns `true` if every request that a rule matches has a hostname that it names.
 pub(super) fn names_hostnames(text: &str) -> bool {
-    ParsedRule::parse(text).is_some_and(|rule| limiting_hostnames(&rule).is_some())
+    SyntaxTree::parse(text).is_some_and(|rule| limiting_hostnames(&rule).is_some())
 }
 
 /// Returns `true` if a valid rule has no matcher for hostnames, not even one with a regex.
 pub(super) fn ignores_hostname(text: &str) -> bool {
     let tests_hostname = |matcher: &RuleMatcher| matcher.name.starts_with("host");
-    ParsedRule::parse(text).is_some_and(|rule| !rule.matchers().into_iter().any(tests_hostname))
+    SyntaxTree::parse(text).is_some_and(|rule| !rule.matchers().into_iter().any(tests_hostname))
 }
 
 /// Returns the hostnames of which every matching request has one, or `None` if it may have any.
-fn limiting_hostnames(rule: &ParsedRule) -> Option<Vec<String>> {
+fn limiting_hostnames(rule: &SyntaxTree) -> Option<Vec<String>> {
     match rule {
-        ParsedRule::Matcher(matcher) => {
+        SyntaxTree::Matcher(matcher) => {
             // An empty hostname is an unset variable, which could have been anything.
             let is_known = |hostname: &String| !matches!(hostname.as_str(), "" | "*");
-            (is_host_matcher(matcher) && matcher.arguments.iter().all(is_known))
-                .then(|| matcher.arguments.iter().map(|hostname| normalize(hostname)).collect())
+            let hostnames = matcher.text_arguments();
+            (is_host_matcher(matcher) && hostnames.iter().all(is_known))
+                .then(|| hostnames.iter().map(|hostname| normalize(hostname)).collect())
         }
-        ParsedRule::Not(_) => None,
-        ParsedRule::All(parts) => parts.iter().find_map(limiting_hostnames),
-        ParsedRule::Any(parts) => {
+        SyntaxTree::Not(_) => None,
+        SyntaxTree::All(parts) => parts.iter().find_map(limiting_hostnames),
+        SyntaxTree::Any(parts) => {
             let parts: Option<Vec<_>> = parts.iter().map(limiting_hostnames).collect();
             Some(parts?.concat())
         }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use config::decode_dynamic::{DecodedConfig, WrittenAccess};
 use config::dynamic::{Configuration, Router};
 use config::static_config::DockerHost;
-use routing::rule::{ExampleRequest, Rule, RuleSyntax};
+use routing::rule::{ExampleRequest, RequestMatching};
+use rule_language::{Rule, RuleSyntax};
 use serde_json::{Value, json};
 
 use super::{InFront, container, with};

@@ -14,8 +14,8 @@ use exchange::Stage;
 use proxy::{DataPlane, EntryPointSettings};
 use routing::compile::{CompileInput, EntryPointInput};
 use routing::index::IndexedRouter;
-use routing::rule::{Rule, RuleSyntax};
 use routing::{EntryPointRoutes, Route, RouteTarget, RouterIndex, RoutingSnapshot};
+use rule_language::{Rule, RuleSyntax};
 use telemetry::RequestObserver;
 
 use super::{LIMIT, Peer};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{TcpRouter, TlsOptions};
-use config::protection::{ParsedRule, ProtectionModel};
+use config::protection::ProtectionModel;
+use rule_language::SyntaxTree;
 
 use super::services::Layer4ServiceBuilder;
 use super::tcp_middlewares::TcpMiddlewareBuilder;
@@ -286,9 +287,9 @@ fn has_hostname(server_names: &[String]) -> bool {
 
 /// Returns the rule length, or -1 for a catch-all rule so that it comes last.
 pub fn default_priority(rule: &str) -> i64 {
-    if let Some(ParsedRule::Matcher(matcher)) = ParsedRule::parse(rule)
+    if let Some(SyntaxTree::Matcher(matcher)) = SyntaxTree::parse(rule)
         && matcher.name == "hostsni"
-        && matcher.arguments == ["*"]
+        && matcher.arguments == [b"*"]
     {
         return -1;
     }

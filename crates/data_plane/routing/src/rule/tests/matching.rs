@@ -1,7 +1,9 @@
+//! Compatibility tests against the results of Traefik 3.7.15 for the same rules and requests.
+
 use exchange::{Authority, ClientConnectionInfo, Request};
 use http::{HeaderName, HeaderValue, Method};
 
-use crate::rule::{RequestView, Rule, RuleSyntax, default_priority};
+use crate::rule::{RequestMatching, RequestView, Rule, RuleSyntax, default_priority};
 
 /// A request as the data plane hands it over: `GET http://a.b/path?query` and what is changed.
 struct Asked {
