@@ -56,6 +56,8 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
         _ => InstalledProxy::find_or_install(peer),
     };
     let installed = peers.into_iter().map(find).collect::<Result<Vec<_>>>()?;
+    installed.iter().for_each(|proxy| println!("{proxy}"));
+    println!();
     println!("| Work | Proxy | {count} sites | {} sites | Growth |", 10 * count);
     println!("|---|---|--:|--:|--:|");
     for source in sources {

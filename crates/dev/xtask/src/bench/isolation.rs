@@ -36,7 +36,7 @@ pub(super) fn run(
     lossy_link::set_up_loopback()?;
     raise_fd_limit(super::OPEN_FILES_LIMIT)?;
     for proxy in &proxies {
-        println!("{} {} ({})", proxy.proxy_kind.name(), proxy.version, proxy.origin);
+        println!("{proxy}");
     }
     measure(&proxies)
 }

@@ -66,6 +66,8 @@ pub(crate) fn run(mut words: Words) -> Result<()> {
         _ => InstalledProxy::find_or_install(peer),
     };
     let installed = peers.into_iter().map(find).collect::<Result<Vec<_>>>()?;
+    installed.iter().for_each(|proxy| println!("{proxy}"));
+    println!();
     let bench = Bench::prepare()?;
     let mut table = Table::default();
     for InstalledProxy { proxy_kind: peer, program, .. } in &installed {

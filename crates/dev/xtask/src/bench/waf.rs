@@ -18,7 +18,7 @@ use testkit::proxy_process::ProxyProcess;
 use super::results::median;
 use super::{Bench, wrk};
 use crate::cli_args::Options;
-use crate::compared_proxies::BenchRequest;
+use crate::compared_proxies::{BenchRequest, InstalledProxy, ProxyKind};
 use crate::external_programs::{self, Executable, require};
 use crate::seclang_diff::MODSECURITY_MODULE;
 
@@ -42,6 +42,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     require("wrk", "wrk")?;
     let nginx = external_programs::find_on_path("nginx").filter(|_| module.exists());
     let nginx = nginx.context("install libnginx-mod-http-modsecurity, or set --module")?;
+    println!("{}\n", InstalledProxy::at_path(ProxyKind::Nginx, &nginx)?);
     let binary = external_programs::find_or_build_ferrovia(binary.as_deref(), "release")?;
     let bench = Bench::prepare()?;
     let proxies = [

@@ -14,6 +14,7 @@ use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
 
 use self::proxy::ComparedProxy;
 use crate::cli_args::Options;
+use crate::compared_proxies::{InstalledProxy, ProxyKind};
 use crate::external_programs;
 use crate::random::Random;
 
@@ -38,6 +39,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     options.finish()?;
     let traefik = traefik.or_else(|| external_programs::find_on_path("traefik"));
     let traefik = traefik.context("install traefik, or set --traefik")?;
+    println!("{}", InstalledProxy::at_path(ProxyKind::Traefik, &traefik)?);
     let binary = external_programs::find_or_build_ferrovia(binary.as_deref(), "quick")?;
     let mut mutations = mutation::list_all()?;
     Random::new(seed).shuffle(&mut mutations);

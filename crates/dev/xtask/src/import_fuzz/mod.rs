@@ -70,6 +70,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
         only.into_iter().partition(|original| original.is_installed());
     missing.iter().for_each(|original| println!("skipped: {} is not installed", original.name()));
     ensure!(!originals.is_empty(), "none of the programs is installed");
+    originals.iter().filter_map(|it| it.find_program()).for_each(|proxy| println!("{proxy}"));
     let (mut findings, mut failures) = (0, 0);
     for focus in &focuses {
         let verifier = ImportVerifier { binary: binary.clone() };

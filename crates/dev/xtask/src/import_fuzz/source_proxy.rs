@@ -10,6 +10,7 @@ use testkit::certificates::TestPki;
 
 use super::directive::{BlockStyle, Directive, indices_by_line, remove_directives, write};
 use super::{caddy, haproxy, nginx, routing};
+use crate::compared_proxies::{InstalledProxy, ProxyKind};
 use crate::external_programs::find_on_path;
 use crate::random::Random;
 
@@ -62,6 +63,16 @@ impl SourceProxy {
 
     pub(super) fn is_installed(self) -> bool {
         find_on_path(self.name()).is_some()
+    }
+
+    /// Returns the program in PATH, with its version.
+    pub(super) fn find_program(self) -> Option<InstalledProxy> {
+        let kind = match self {
+            Self::Nginx => ProxyKind::Nginx,
+            Self::Haproxy => ProxyKind::Haproxy,
+            Self::Caddy => ProxyKind::Caddy,
+        };
+        InstalledProxy::at_path(kind, &find_on_path(self.name())?).ok()
     }
 
     /// Returns the path of its configuration file.

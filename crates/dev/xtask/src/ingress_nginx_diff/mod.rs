@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 
 use self::comparison::IngressAccessDiff;
 use crate::cli_args::Options;
+use crate::compared_proxies::{InstalledProxy, ProxyKind};
 use crate::external_programs;
 
 pub(crate) const USAGE: &str = "\
@@ -33,6 +34,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     options.finish()?;
     let nginx =
         nginx.or_else(|| testkit::find_program("nginx")).context("nginx is not installed")?;
+    println!("{}", InstalledProxy::at_path(ProxyKind::Nginx, &nginx)?);
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut all = IngressAccessDiff::default();
     for seed in first.. {

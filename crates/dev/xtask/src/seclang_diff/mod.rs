@@ -21,6 +21,7 @@ use self::known_differences::{Comparison, KNOWN_DIFFERENCES};
 use self::proxies::{Outcomes, Proxies, hostname, request_label};
 use self::summary::Summary;
 use crate::cli_args::Options;
+use crate::compared_proxies::{InstalledProxy, ProxyKind};
 use crate::external_programs;
 
 pub(crate) const USAGE: &str = "\
@@ -55,6 +56,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     }
     let nginx = external_programs::find_on_path("nginx").filter(|_| modsecurity_module.exists());
     let nginx = nginx.context("install libnginx-mod-http-modsecurity, or set --module")?;
+    println!("{}", InstalledProxy::at_path(ProxyKind::Nginx, &nginx)?);
     let ferrovia = external_programs::find_or_build_ferrovia(binary.as_deref(), "quick")?;
     let proxies = Proxies { ferrovia, nginx, modsecurity_module };
     for name in stale_differences(&proxies)? {
