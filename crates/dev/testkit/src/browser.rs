@@ -342,7 +342,7 @@ pub fn require_axe_core() -> Option<String> {
 }
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const FLAGS: [&str; 8] = [
+const FLAGS: [&str; 10] = [
     "--headless",
     "--disable-gpu",
     "--disable-quic",
@@ -351,4 +351,7 @@ const FLAGS: [&str; 8] = [
     "--disable-component-update",
     "--no-first-run",
     "--hide-scrollbars",
+    // Chromium's own pages, for a new tab and for the address bar, would take most of its startup.
+    "--no-startup-window",
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
 ];
