@@ -34,9 +34,12 @@ async def ask():
     ended = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, ended.set)
     asked = []
+    # drain.sh counts the lines.
+    sent = open("sent", "a")
     while not ended.is_set():
         path = b"/slow" if len(asked) % 3 == 0 else b"/"
         asked.append(asyncio.create_task(asyncio.wait_for(ask_once(path), 5)))
+        print(path.decode(), file=sent, flush=True)
         await asyncio.sleep(0.01)
     outcomes = await asyncio.gather(*asked, return_exceptions=True)
     lost = [repr(outcome) for outcome in outcomes if outcome is not None]
