@@ -46,7 +46,22 @@ jobs:
           rustup component add clippy rustfmt
           micromamba create -q -y -p /opt/nextest -c conda-forge "cargo-nextest=0.9.132"
           ln -s /opt/nextest/bin/cargo-nextest /usr/local/bin/
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            target/quick
+          key: rust-1.100-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          restore-keys: rust-1.100-
+      # No `restore-keys`: scripts/test-tools keeps any version that it finds.
+      - uses: actions/cache@v4
+        with:
+          path: target/tools
+          key: tools-${{ hashFiles('scripts/test-tools', 'scripts/consul', 'scripts/docker', 'scripts/dokuwiki') }}
       - run: .ci/run
+      # A checkout has new modification times, so Cargo builds the workspace's own crates again anyway.
+      - name: Cache only the dependencies
+        run: cargo clean --workspace --profile quick
       - name: Free disk space
         if: always()
         run: df -h . /tmp

@@ -3,7 +3,8 @@
 //!
 //! Start at `main.rs`, which lists the commands.
 //!
-//! - Project rules: `tidy.rs`, `import_cycles.rs`, `text_decisions.rs`, `doc_links.rs`
+//! - Project rules: `tidy.rs`, `import_cycles.rs`, `text_decisions.rs`, `doc_links.rs`,
+//!   `shared_build.rs`
 //! - Generated files: `reference/`
 //! - Comparisons with other proxies: `record_replay.rs`, `seclang_diff/`, `ingress_nginx_diff/`,
 //!   `import_fuzz/`, `spellings/`

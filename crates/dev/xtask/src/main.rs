@@ -27,6 +27,8 @@ mod random;
 mod record_replay;
 mod reference;
 mod seclang_diff;
+#[cfg(test)]
+mod shared_build;
 mod simulate;
 mod sites;
 mod soak;

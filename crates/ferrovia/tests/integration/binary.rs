@@ -21,6 +21,14 @@ pub(crate) fn ferrovia_command() -> Command {
     Command::new(BINARY)
 }
 
+/// Returns a command that inherits no variable but `SSL_CERT_FILE`. On a machine without trusted CAs,
+/// `scripts/test` sets that, so that Ferrovia has no warning about them.
+pub(crate) fn isolated_ferrovia_command() -> Command {
+    let mut command = ferrovia_command();
+    command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "SSL_CERT_FILE"));
+    command
+}
+
 /// Starts the proxy with the default settings, and waits for the router `r` of `routes`.
 #[track_caller]
 pub(crate) fn start_proxy(routes: &str) -> RunningProxy {

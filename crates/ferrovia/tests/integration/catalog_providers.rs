@@ -1,5 +1,5 @@
 //! Network providers against real etcd, Redis, Consul and ZooKeeper, if installed
-//! (`scripts/test --install`). Nomad and Rancher are mocked from their documentation.
+//! (`scripts/test --all`). Nomad and Rancher are mocked from their documentation.
 
 mod router_mistakes;
 

@@ -18,7 +18,7 @@ use serde_json::Value;
 use testkit::certificates::TestPki;
 use testkit::temp_dir::TempDir;
 
-use crate::binary::ferrovia_command;
+use crate::binary::isolated_ferrovia_command;
 
 /// What a case has.
 struct Case {
@@ -99,8 +99,8 @@ impl Case {
         if self.text.contains("-- ferrovia.yml --\n--") {
             fs::remove_file(folder.join("ferrovia.yml")).expect("it is there");
         }
-        let mut command = ferrovia_command();
-        command.args(&args).env_clear().envs(variables).current_dir(&folder);
+        let mut command = isolated_ferrovia_command();
+        command.args(&args).envs(variables).current_dir(&folder);
         let output = command.output().expect("the program runs");
         let text = String::from_utf8_lossy(&output.stdout);
         serde_json::from_str(&text).unwrap_or_else(|error| {

@@ -2,15 +2,15 @@
 
 use testkit::temp_dir::TempDir;
 
-use crate::binary::ferrovia_command;
+use crate::binary::isolated_ferrovia_command;
 
 /// Lays files down, checks those that the arguments name, and expects this exit code, these texts and none of those
 /// after a `!`.
 #[track_caller]
 fn check(files: &[(&str, &str)], args: &[&str], code: i32, texts: &[&str]) {
     let folder = TempDir::with_files("named-files", files);
-    let mut program = ferrovia_command();
-    let output = program.arg("check").args(args).current_dir(&folder.0).env_clear().output();
+    let mut program = isolated_ferrovia_command();
+    let output = program.arg("check").args(args).current_dir(&folder.0).output();
     let output = output.expect("the program runs");
     let out = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(code), "{args:?}\n{out}");

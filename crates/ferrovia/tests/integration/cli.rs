@@ -13,11 +13,11 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use testkit::proxy_process::send_signal;
 use testkit::temp_dir::TempDir;
 
-use crate::binary::ferrovia_command;
+use crate::binary::isolated_ferrovia_command;
 
 fn command(folder: &Path, args: &[&str]) -> Command {
-    let mut command = ferrovia_command();
-    command.args(args).current_dir(folder).stdin(Stdio::null()).env_clear();
+    let mut command = isolated_ferrovia_command();
+    command.args(args).current_dir(folder).stdin(Stdio::null());
     command
 }
 

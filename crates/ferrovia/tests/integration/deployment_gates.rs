@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::json;
 use testkit::temp_dir::TempDir;
 
-use crate::binary::{ferrovia, ferrovia_command};
+use crate::binary::{ferrovia, isolated_ferrovia_command};
 
 const STATIC: &str = "entryPoints: {web: {address: ':80'}}\nproviders: {file: {directory: live}}\n";
 const COMMON: &str = "http: {middlewares: {staff: {ipAllowList: {sourceRange: [10.0.0.0/8]}}}}";
@@ -21,8 +21,8 @@ http:
 /// Runs a command in a directory, and expects an exit code and parts of the output.
 #[track_caller]
 fn run(directory: &Path, line: &str, code: i32, texts: &[&str]) {
-    let mut command = ferrovia_command();
-    let output = command.args(line.split(' ')).current_dir(directory).env_clear().output();
+    let mut command = isolated_ferrovia_command();
+    let output = command.args(line.split(' ')).current_dir(directory).output();
     let output = output.expect("the program runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(code), "{line}\n{text}");

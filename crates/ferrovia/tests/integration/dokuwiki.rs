@@ -9,7 +9,7 @@ use testkit::wait::eventually;
 
 use crate::binary::start_proxy;
 
-/// Where `scripts/test --install` unpacks it.
+/// Where `scripts/test --all` unpacks it.
 fn wiki() -> Option<std::path::PathBuf> {
     let wiki = testkit::tools_dir().join("dokuwiki");
     testkit::require_some("php-fpm", PhpFpm::find_binary())?;

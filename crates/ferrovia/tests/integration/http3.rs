@@ -1,6 +1,6 @@
 //! HTTP/3 with an independent client: `http3/client.py` uses aioquic.
 //!
-//! `scripts/test --install` installs it.
+//! `scripts/test --all` installs it.
 
 pub(crate) mod client;
 mod disruptions;

@@ -137,7 +137,7 @@ impl Drop for CrowdSec {
     }
 }
 
-/// A program in the path, or where `scripts/test --install` unpacks it.
+/// A program in the path, or where `scripts/test --all` unpacks it.
 fn installed(name: &str) -> PathBuf {
     let unpacked = testkit::tools_dir().join("crowdsec/usr/bin").join(name);
     if unpacked.exists() { unpacked } else { name.into() }

@@ -342,13 +342,14 @@ mod tests {
         command.args(["-rsigner", &file(&format!("{signer}.pem"))]);
         command.args(["-rkey", &file(&format!("{signer}.key"))]);
         command.args(["-reqin", &file("request"), "-respout", &file("answer")]);
-        let output = command.output().expect("OpenSSL, which scripts/test installs");
+        let output = command.output().expect("OpenSSL runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         fs::read(file("answer")).unwrap()
     }
 
     #[test]
     fn openssl_responder_statuses_are_parsed() {
+        let Some(_) = testkit::require_program("openssl") else { return };
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         assert_eq!(certificate.ocsp_responders(), ["http://ocsp.example/"]);
@@ -368,6 +369,7 @@ mod tests {
 
     #[test]
     fn response_with_wrong_signer_or_try_later_is_rejected() {
+        let Some(_) = testkit::require_program("openssl") else { return };
         let (directory, other) = (TempDir::new("tls"), TempDir::new("tls"));
         let (certificate, stranger) = (example(&directory), example(&other));
         let line = "V\t400101000000Z\t\t90010203\tunknown\t/CN=x\n";
@@ -384,6 +386,7 @@ mod tests {
 
     #[test]
     fn the_same_serial_number_of_another_issuer_is_rejected() {
+        let Some(_) = testkit::require_program("openssl") else { return };
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         let request = certificate.ocsp_request().unwrap();
@@ -399,6 +402,7 @@ mod tests {
 
     #[test]
     fn a_delegated_responder_needs_a_valid_certificate_of_the_issuer() {
+        let Some(_) = testkit::require_program("openssl") else { return };
         let (directory, authority) = (TempDir::new("tls"), TestCa::new("Example"));
         let certificate = issued_by(&authority, &directory);
         let request = certificate.ocsp_request().unwrap();
@@ -427,6 +431,7 @@ mod tests {
 
     #[test]
     fn corrupt_ocsp_response_is_rejected_or_yields_the_original_status() {
+        let Some(_) = testkit::require_program("openssl") else { return };
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         let request = certificate.ocsp_request().unwrap();
@@ -466,6 +471,7 @@ mod tests {
 
     #[test]
     fn mutated_response_cannot_change_revoked_status() {
+        let Some(_) = testkit::require_program("openssl") else { return };
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         let line = "R\t400101000000Z\t260101000000Z\t90010203\tunknown\t/CN=x\n";

@@ -1,4 +1,4 @@
-//! Fixture: locates and runs third-party programs. `scripts/test --install` installs them.
+//! Fixture: locates and runs third-party programs. `scripts/test --all` installs them.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
