@@ -53,8 +53,6 @@
 //!
 //! - Forwarding: `upstream/forward.rs`, then `upstream/non_multiplexed/send.rs` or
 //!   `upstream/http2/send.rs`
-//! - Slow responses, and second copies of requests: `upstream/lateness.rs`,
-//!   `upstream/second_copy.rs`
 //! - Holding requests while a service restarts: `holding/`, `http/hold.rs`
 //! - Idle connections: `upstream/pool.rs`, `upstream/idle_expiry.rs`, `upstream/idle_list.rs`
 //! - Pinned connections (NTLM): `upstream/ntlm_pinning.rs`

@@ -84,7 +84,6 @@ pub(super) struct Evidence {
     unanswered_run: Option<RequestRun>,
     drops: Option<DropRun>,
     timely_response_at: Option<CoarseInstant>,
-    timely_request_at: Option<CoarseInstant>,
     /// The last two different clients that got a timely response, newest first.
     served_clients: [Option<(ClientId, CoarseInstant)>; 2],
     /// The client of the last miss that counted.
@@ -140,12 +139,12 @@ impl PeerSummary {
     }
 
     /// Returns how long a server may be without a timely response before it is avoided.
-    pub fn quiet_time(self) -> Duration {
+    fn quiet_time(self) -> Duration {
         self.usual_response_time.max(USUAL_TIME_MIN)
     }
 
     /// Returns `true` if the peers miss so rarely that a request's miss is hardly its own fault.
-    pub fn are_reliable(self) -> bool {
+    fn are_reliable(self) -> bool {
         self.miss_rate < 0.1
     }
 
@@ -231,7 +230,7 @@ impl Evidence {
                     self.error_run = (self.error_run - credit).max(0.0);
                 }
                 if !is_late {
-                    self.record_timely_response(client, sent_at, peers, now);
+                    self.record_timely_response(client, peers, now);
                 }
             }
             ResponseEvent::Failed { is_late, has_response } => {
@@ -336,10 +335,6 @@ impl Evidence {
         self.usual_response_time.unwrap_or_default()
     }
 
-    pub(super) fn timely_request_at(&self) -> CoarseInstant {
-        self.timely_request_at.unwrap_or(CoarseInstant::MIN)
-    }
-
     /// Returns from when the server counts as answering nothing: after twice the time limit. One
     /// burst of slow requests is not enough, so one that came well after it must be unanswered too.
     pub(super) fn unresponsive_from(&self) -> Option<CoarseInstant> {
@@ -388,17 +383,10 @@ impl Evidence {
         self.drops = None;
     }
 
-    fn record_timely_response(
-        &mut self,
-        client: ClientId,
-        sent_at: CoarseInstant,
-        peers: PeerSummary,
-        now: CoarseInstant,
-    ) {
+    fn record_timely_response(&mut self, client: ClientId, peers: PeerSummary, now: CoarseInstant) {
         self.record_outcome(false, peers);
         self.quiet_run = None;
         self.timely_response_at = Some(now);
-        self.timely_request_at = self.timely_request_at.max(Some(sent_at));
         if self.served_clients[0].is_some_and(|(newest, _)| newest != client) {
             self.served_clients[1] = self.served_clients[0];
         }

@@ -38,8 +38,6 @@ pub struct ResponseHistory {
     write_trial_at: SharedInstant,
     /// From when the server counts as answering nothing, while it is avoided.
     unresponsive_from: SharedInstant,
-    /// When the newest request that got a timely response was sent.
-    timely_request_at: SharedInstant,
     drops_until: SharedInstant,
     /// The bits of an `f32`.
     miss_rate: AtomicU32,
@@ -112,16 +110,6 @@ impl ResponseHistory {
         self.is_avoided(now) && self.unresponsive_from.get() <= now
     }
 
-    /// Returns `true` if the server has responded in time to a request that was sent after `time`.
-    pub fn has_served_request_after(&self, time: CoarseInstant) -> bool {
-        self.timely_request_at.get() > time
-    }
-
-    /// Returns when the current or last period of avoidance began.
-    pub fn avoided_since(&self) -> CoarseInstant {
-        self.avoided_from.get()
-    }
-
     /// Returns `true` if a sticky client must leave, because the server keeps dropping requests.
     /// `session` is called only for such a server.
     #[inline]
@@ -161,7 +149,6 @@ impl ResponseHistory {
             }
             None => self.avoided_until.set(CoarseInstant::MIN),
         }
-        self.timely_request_at.set(evidence.timely_request_at());
         self.drops_until.set(evidence.drops_until());
         self.miss_rate.store(evidence.miss_rate().to_bits(), Relaxed);
         self.usual_response_ms.store(evidence.usual_response_time().as_millis() as u32, Relaxed);

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use ::exchange::{ClientConnectionInfo, ProxyError, Request, Response, RetryLimit};
+use ::exchange::{ClientConnectionInfo, ProxyError, Request, Response};
 use balance::CoarseInstant;
 use routing::{
     Endpoint, InFlightGuard, LoadBalancer, Pick, PickContext, Service, SessionRole, TrialRequest,
@@ -128,16 +128,10 @@ impl<'s> ExchangeDriver<'s> {
         let holder =
             balancer.servers.iter().find(|it| Some(it.endpoint.id) == self.session_server_id);
         let holder = holder.map(|server| &server.endpoint);
-        match (role, result) {
-            (SessionRole::Trial, _) if is_served => self.bind_client(balancer, index, request),
-            (SessionRole::Trial, Ok(_)) => self.resend_failed_trial(balancer, index, request),
-            // The client's own server fails one request after another, and this one does not.
-            (SessionRole::Substitute, _)
-                if is_served && holder.is_some_and(|it| it.outcomes.is_failing_repeatedly()) =>
-            {
-                self.bind_client(balancer, index, request);
-            }
-            _ => {}
+        // The client's own server fails one request after another, and this one does not.
+        let replaces_holder = holder.is_some_and(|it| it.outcomes.is_failing_repeatedly());
+        if is_served && (role == SessionRole::Trial || replaces_holder) {
+            self.bind_client(balancer, index, request);
         }
     }
 
@@ -153,21 +147,9 @@ impl<'s> ExchangeDriver<'s> {
     }
 
     /// Makes a server the client's own, if the service is sticky.
-    pub(super) fn bind_client(&mut self, balancer: &LoadBalancer, index: usize, request: &Request) {
+    fn bind_client(&mut self, balancer: &LoadBalancer, index: usize, request: &Request) {
         let moved = balancer.pool.assign(index, self.pick_context(request));
         self.chain.sticky_cookies.extend(moved.set_cookie);
         self.session_server_id = None;
-    }
-
-    /// Spares a client the error of a server that was known to fail.
-    fn resend_failed_trial(&self, balancer: &LoadBalancer, index: usize, request: &Request) {
-        let (pool, now) = (&balancer.pool, self.worker.clock.coarse_now());
-        if self.attempts.allows_second_copy(request)
-            && let Some(peer) = pool.pick_after_failed_trial(index, now)
-            && pool.retry_budget().is_none_or(|budget| budget.try_acquire())
-        {
-            self.attempts.has_second_copy.set(true);
-            self.attempts.reroute.set(Some(Reroute::Server(pool.endpoint(peer).id)));
-        }
     }
 }

@@ -21,7 +21,6 @@ use crate::upstream::balancer_feedback::{self, RequestTracker};
 use crate::upstream::concurrency_queue::{queue_failure, record_queue_outcome};
 use crate::upstream::connect::removed_server_failure;
 use crate::upstream::forward::forward;
-use crate::upstream::second_copy;
 use crate::upstream::watched_forward::forward_watched;
 
 impl<'s> ExchangeDriver<'s> {
@@ -214,7 +213,6 @@ impl<'s> ExchangeDriver<'s> {
         if let Some(visit) = &record.visit {
             visit.publish_server(server.endpoint.id);
         }
-        let cookie_count = self.chain.sticky_cookies.len();
         if let Some(cookie) = pick.set_cookie {
             self.chain.sticky_cookies.push(cookie);
         }
@@ -232,7 +230,7 @@ impl<'s> ExchangeDriver<'s> {
             is_pinned: pick.is_pinned,
             connections: client_pool.as_ref().unwrap_or(&worker.connection_pool),
             history: &self.attempts,
-            progress: AttemptProgress::new(&balancer.pool, Some(second_copy::start)),
+            progress: AttemptProgress::new(&balancer.pool),
         };
         self.attempts.has_new_connection.set(false);
         let was_answering = balancer.pool.is_answering();
@@ -269,13 +267,7 @@ impl<'s> ExchangeDriver<'s> {
             self.session_server_id
                 .take_if(|id| *id == server.endpoint.id && failure.moves_sticky_client());
         }
-        let (mut index, mut role) = (pick.index, pick.session);
-        if let Some(second) = self.attempts.second_response.take() {
-            (index, role, result) = (second.index, SessionRole::None, Ok(second.response));
-            self.last_server_id = Some(balancer.servers[index].endpoint.id);
-            self.chain.sticky_cookies.truncate(cookie_count);
-            self.bind_client(balancer, index, request);
-        }
+        let (index, role) = (pick.index, pick.session);
         if has_prefix && let Ok(response) = &mut result {
             balancer.add_cookie_prefix(&mut response.headers, index);
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use balance::CoarseInstant;
 use balance::reachability::ServerState;
-use exchange::{CgiScript, LocalFuture, ProxyError, Request, Response, RetryLimit};
+use exchange::{CgiScript, ProxyError, RetryLimit};
 use http::Method;
 use routing::{Endpoint, LoadBalancer, Reachability, ReportedWait, Server, ServerPool, Service};
 use telemetry::ReasonCode;
@@ -39,25 +39,12 @@ pub(crate) struct AttemptProgress {
     /// Whether the attempt counts toward avoiding its server. A site check does not.
     pub(crate) is_judged: bool,
     pub(crate) wait: Cell<ReportedWait>,
-    /// Set if the attempt may send a second copy of its request.
-    pub(crate) send_copy: Option<CopySender>,
-}
-
-/// Sends a request to the server with an index, beside a first attempt.
-pub(crate) type CopySender =
-    for<'a> fn(&'a Attempt<'a>, usize, Request) -> LocalFuture<'a, Option<SecondResponse>>;
-
-/// The response to a second copy.
-pub(crate) struct SecondResponse {
-    /// The index of its server.
-    pub(crate) index: usize,
-    pub(crate) response: Response,
 }
 
 impl AttemptProgress {
     #[inline]
-    pub(crate) fn new(pool: &ServerPool, send_copy: Option<CopySender>) -> Self {
-        Self { is_judged: pool.needs_response_events(), wait: Cell::default(), send_copy }
+    pub(crate) fn new(pool: &ServerPool) -> Self {
+        Self { is_judged: pool.needs_response_events(), wait: Cell::default() }
     }
 }
 
@@ -75,10 +62,6 @@ pub(crate) struct AttemptHistory<'s> {
     pub(crate) is_safe: bool,
     /// Set by an attempt that gives way to another.
     pub(crate) reroute: Cell<Option<Reroute>>,
-    /// Whether the request was sent again because its server is avoided.
-    pub(crate) has_second_copy: Cell<bool>,
-    /// Set if the last attempt has given up, because another server has responded to a second copy.
-    pub(crate) second_response: Cell<Option<Box<SecondResponse>>>,
     /// Whether a server has closed a reused connection, perhaps after it received the request.
     pub(crate) was_replayed: Cell<bool>,
     /// Whether the last attempt has opened its connection.
@@ -91,14 +74,6 @@ impl AttemptHistory<'_> {
     /// Returns `true` if the request may be resent while its first copy may still arrive.
     pub(crate) fn may_duplicate(&self) -> bool {
         self.may_resend && self.is_safe
-    }
-
-    /// Returns `true` if the request may be sent once more, although a server has received it.
-    pub(crate) fn allows_second_copy(&self, request: &Request) -> bool {
-        self.may_duplicate()
-            && !self.has_second_copy.get()
-            && request.upgrade().is_none()
-            && !request.uses_connection_auth
     }
 
     /// Returns a history that has used up its reroutes, so that the request stays with its server.

@@ -47,6 +47,25 @@ pub(crate) fn record_result(
     true
 }
 
+/// Reports a request that is slow to get its response head. Returns the time until the next report,
+/// if one is needed.
+pub(crate) fn record_wait(
+    attempt: &Attempt<'_>,
+    request: &Request,
+    sent_at: Instant,
+    now: Instant,
+) -> Option<Duration> {
+    let Attempt { balancer, index, progress, downstream, .. } = attempt;
+    let times = (CoarseInstant::from_instant(sent_at), CoarseInstant::from_instant(now));
+    let (mut wait, client) = (progress.wait.get(), downstream.balancing_key(request));
+    let check = balancer.pool.check_wait(*index, &mut wait, times, client);
+    progress.wait.set(wait);
+    if let Some(notice) = check.notice {
+        log_episode(attempt, notice);
+    }
+    check.interval
+}
+
 /// Reports a failure of a request that the server has received. Reachability covers the others.
 #[cold]
 fn record_miss(attempt: &Attempt<'_>, request: &Request, result: &Result<Response, ProxyError>) {
@@ -76,7 +95,7 @@ fn record_event(attempt: &Attempt<'_>, request: &Request, event: ResponseEvent) 
 
 /// Logs that a server has been avoided for long, or no longer is.
 #[cold]
-pub(crate) fn log_episode(attempt: &Attempt<'_>, notice: EpisodeNotice) {
+fn log_episode(attempt: &Attempt<'_>, notice: EpisodeNotice) {
     let service = attempt.balancer.pool.service_name();
     let server = &*redact_url(&attempt.server.url);
     match notice {

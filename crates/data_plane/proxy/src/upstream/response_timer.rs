@@ -20,7 +20,7 @@ use telemetry::ReasonCode;
 use crate::coarse_clock::DeadlineTimer;
 use crate::net::{KeepAliveGuard, KeepAlivePace, Socket};
 use crate::upstream::attempt::{Attempt, Reroute};
-use crate::upstream::lateness::LatenessWatch;
+use crate::upstream::balancer_feedback::record_wait;
 use crate::upstream::recovery_probes;
 
 const FIRST_CHECK: Duration = routing::ReportedWait::FIRST_CHECK;
@@ -53,14 +53,13 @@ pub(super) struct ResponseTimer<'a> {
     /// Probes a suspect host while the request waits for its response.
     fast_keep_alive: Option<KeepAliveGuard>,
     /// Set from the first check on.
-    checks: Option<Box<Checks<'a>>>,
+    checks: Option<Box<Checks>>,
 }
 
 /// When a slow request next checks its delivery and its lateness, if at all.
-struct Checks<'a> {
+struct Checks {
     delivery_at: Option<Instant>,
     lateness_at: Option<Instant>,
-    lateness: LatenessWatch<'a>,
 }
 
 impl<'a> ResponseTimer<'a> {
@@ -121,10 +120,7 @@ impl<'a> ResponseTimer<'a> {
                 return Poll::Ready(failure);
             }
         }
-        let Some(checks) = &mut self.checks else { return Poll::Pending };
-        // For the first server, a client that another has served is one that has left.
-        let served = checks.lateness.poll_second_copy(context);
-        served.map(|()| ProxyError::after_sending(ReasonCode::ClientGone))
+        Poll::Pending
     }
 
     #[inline(never)]
@@ -168,14 +164,14 @@ impl<'a> ResponseTimer<'a> {
             Box::new(Checks {
                 delivery_at: Some(now),
                 lateness_at: self.attempt.progress.is_judged.then_some(now),
-                lateness: LatenessWatch::new(self.attempt, self.request),
             })
         });
         if checks.delivery_at.is_some_and(|due| due <= now) {
             checks.delivery_at = self.check_delivery(Some(now - sent_at))?.map(|it| now + it);
         }
         if checks.lateness_at.is_some_and(|due| due <= now) {
-            checks.lateness_at = checks.lateness.check(sent_at, now).map(|it| now + it);
+            checks.lateness_at =
+                record_wait(self.attempt, self.request, sent_at, now).map(|it| now + it);
         }
         self.timer
             .set([checks.delivery_at, checks.lateness_at, deadline].into_iter().flatten().min());

@@ -17,8 +17,6 @@ use crate::Endpoint;
 
 /// The peers that one comparison reads, so that its cost does not grow with the pool.
 const COMPARED_PEERS_MAX: usize = 8;
-/// How often a request looks whether it may be sent again. The interval grows with its wait.
-const COPY_CHECK_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 /// What a request has reported about its wait for a response head.
 #[derive(Clone, Copy, Default)]
@@ -31,8 +29,6 @@ pub struct ReportedWait {
 /// The result of [`ServerPool::check_wait`].
 pub struct WaitCheck {
     pub notice: Option<EpisodeNotice>,
-    /// The server that should get a second copy of the request.
-    pub second_server: Option<usize>,
     /// The time until the next check, if one is needed.
     pub interval: Option<Duration>,
 }
@@ -57,36 +53,25 @@ impl ServerPool {
         self.policy.needs_response_events
     }
 
-    /// Reports a request that still waits for its response head. `may_copy` is set if it could be
-    /// sent to a second server.
+    /// Reports a request that still waits for its response head.
     pub fn check_wait(
         &self,
         index: usize,
         wait: &mut ReportedWait,
         (sent_at, now): (CoarseInstant, CoarseInstant),
         client_ip: &[u8],
-        may_copy: bool,
     ) -> WaitCheck {
         let (peers, waited) = (self.peer_summary(index, now), now.duration_since(sent_at));
         let mut notice = None;
         if wait.sent_at.replace(sent_at).is_none() {
             notice = self.record_event(index, ResponseEvent::Waiting { sent_at }, client_ip, now);
         }
-        // If the server has served a later request, it is this one that is slow.
-        let responses = &self.endpoint(index).responses;
-        let may_copy = may_copy && !responses.has_served_request_after(sent_at);
-        let is_stuck = may_copy && waited >= peers.quiet_time() && responses.is_unresponsive(now);
-        let second_server = is_stuck.then(|| self.pick_for_copy(index, sent_at, now)).flatten();
-        // A second copy may end the wait before the limit. Without these misses, the server of a
-        // quiet site would never be reported.
-        if (waited >= peers.time_limit() || second_server.is_some()) && !wait.is_late {
+        if waited >= peers.time_limit() && !wait.is_late {
             wait.is_late = true;
             notice = self.record_event(index, ResponseEvent::Late, client_ip, now).or(notice);
         }
-        let until_late = peers.time_limit().checked_sub(waited).filter(|_| !wait.is_late);
-        let until_copy = may_copy.then(|| (waited / 8).max(COPY_CHECK_INTERVAL_MIN));
-        let interval = until_late.into_iter().chain(until_copy).min();
-        WaitCheck { notice, second_server, interval }
+        let interval = peers.time_limit().checked_sub(waited).filter(|_| !wait.is_late);
+        WaitCheck { notice, interval }
     }
 
     /// Identifies the sticky client of a request.
@@ -96,11 +81,6 @@ impl ServerPool {
         let has_own_cookies = self.stick_table().is_none() && !self.has_prefix_cookie();
         let cookies = headers.get(COOKIE).filter(|_| has_own_cookies);
         SessionId::new(client_ip, cookies.map(HeaderValue::as_bytes))
-    }
-
-    /// Picks a server for a request whose trial has ended with a 5xx.
-    pub fn pick_after_failed_trial(&self, index: usize, now: CoarseInstant) -> Option<usize> {
-        self.pick_for_copy(index, self.endpoint(index).responses.avoided_since(), now)
     }
 
     /// Records what a client's request has seen of a server.
@@ -130,24 +110,6 @@ impl ServerPool {
         let peers = self.peers(index, now).take(COMPARED_PEERS_MAX);
         let histories = peers.map(|peer| &self.endpoint(peer).responses);
         PeerSummary::new(&self.endpoint(index).responses, histories)
-    }
-
-    /// Picks a server for the second copy of a request that an avoided server has not served.
-    ///
-    /// The peers' miss rate lags behind a shared outage, as of their database. So the server must
-    /// also have responded in time to a request that was sent after `since`.
-    fn pick_for_copy(
-        &self,
-        index: usize,
-        since: CoarseInstant,
-        now: CoarseInstant,
-    ) -> Option<usize> {
-        if !self.peer_summary(index, now).are_reliable() {
-            return None;
-        }
-        self.pick_peer(index, now, |peer| {
-            peer.responses.has_served_request_after(since) && peer.has_capacity()
-        })
     }
 
     /// Lets the strategy pick among the eligible peers of a server.

@@ -53,29 +53,17 @@ fn avoidance_promotes_no_backup() {
 }
 
 #[test]
-fn waiting_reads_of_a_frozen_server_get_a_second_copy_and_writes_do_not() {
+fn requests_that_wait_for_a_frozen_server_stay_there() {
     let (proxy, [a, b]) = start_pair(json!({}));
-    // A read that came between the writes would give both to the same server.
-    let writes = [(); 2].map(|()| send(&proxy, "POST /hold-b", ""));
-    eventually("both writes arrive", || a.count("POST") + b.count("POST") == 2);
     let mut reads = Vec::new();
-    // Each read stays open, so `a` gets more than were sent only through second copies.
-    eventually("a second copy", || {
+    eventually("the server counts as frozen", || {
         reads.push(send(&proxy, "GET /hold-b", ""));
-        a.count("GET /hold-b") + b.count("GET /hold-b") > reads.len()
+        service_status(&proxy).contains("does not respond")
     });
-    assert!(service_status(&proxy).contains("does not respond"));
-    // A copy needs proof that its server has served a later request.
-    let readers = std::thread::spawn(|| Vec::from_iter(reads.into_iter().map(answer)));
-    eventually("all reads are served", || {
-        drop(send(&proxy, "GET /hold-b", ""));
-        readers.is_finished()
-    });
-    assert!(readers.join().expect("answers").iter().all(|answer| answer == "a"));
     b.release();
-    let mut served_by = writes.map(answer);
-    served_by.sort();
-    assert_eq!((served_by.concat(), a.count("POST")), ("ab".to_owned(), 1));
+    let served_by = String::from_iter(reads.into_iter().map(answer));
+    let served = ["a", "b"].map(|name| served_by.matches(name).count());
+    assert_eq!(served, [&a, &b].map(|host| host.count("GET /hold-b")));
 }
 
 #[test]

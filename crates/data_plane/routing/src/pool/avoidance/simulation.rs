@@ -1,6 +1,6 @@
 //! Runs a real pool against simulated servers and visitors, on a worker's coarse clock.
 //!
-//! Without avoidance, round robin gives each server exactly its weight and sends nothing twice. That
+//! Without avoidance, round robin gives each server exactly its weight. That
 //! is the expectation for healthy sites.
 
 use std::cmp::Reverse;
@@ -51,7 +51,6 @@ struct Visit {
     client: [u8; 1],
     url: f64,
     arrived_at: u64,
-    has_copy: bool,
     /// When it got its response, and whether that was an error.
     outcome: Option<(u64, bool)>,
 }
@@ -60,7 +59,6 @@ struct Attempt {
     visit: usize,
     server: usize,
     sent_at: u64,
-    is_trial: bool,
     wait: ReportedWait,
 }
 
@@ -124,21 +122,20 @@ impl<'a> Simulation<'a> {
         let (headers, client_ip) = (&HeaderList::new(), &self.visits[visit].client);
         let context = PickContext { headers, client_ip, hash_key: None, now: clock(time) };
         let pick = self.pool.pick_with_trial(context, &[], TrialRequest::Safe).expect("a server");
-        let is_trial = pick.session == SessionRole::Trial;
-        if is_trial {
+        if pick.session == SessionRole::Trial {
             self.pool.endpoint(pick.index).responses.record_trial(clock(time));
         }
-        self.send(visit, pick.index, is_trial, time);
+        self.send(visit, pick.index, time);
     }
 
-    fn send(&mut self, visit: usize, server: usize, is_trial: bool, time: u64) {
+    fn send(&mut self, visit: usize, server: usize, time: u64) {
         let Work(duration, is_error) =
             (self.site.application)(server, time, self.visits[visit].url);
         let Reverse(free_at) = self.free_at[server].pop().expect("a worker");
         let (done_at, attempt) = (free_at.max(time) + duration, self.attempts.len());
         self.free_at[server].push(Reverse(done_at));
         let wait = ReportedWait::default();
-        self.attempts.push(Attempt { visit, server, sent_at: time, is_trial, wait });
+        self.attempts.push(Attempt { visit, server, sent_at: time, wait });
         self.events.push(Reverse((done_at, Event::Response { attempt, is_error })));
         self.schedule_check(attempt, ReportedWait::FIRST_CHECK, time);
     }
@@ -151,36 +148,25 @@ impl<'a> Simulation<'a> {
 
     fn check(&mut self, attempt: usize, time: u64) {
         let Attempt { visit, server, sent_at, ref mut wait, .. } = self.attempts[attempt];
-        let Visit { client, has_copy, outcome: None, .. } = self.visits[visit] else { return };
+        let Visit { client, outcome: None, .. } = self.visits[visit] else { return };
         let times = (clock(sent_at), clock(time));
-        let check = self.pool.check_wait(server, wait, times, &client, !has_copy);
+        let check = self.pool.check_wait(server, wait, times, &client);
         self.notice_count += usize::from(check.notice.is_some());
-        if let Some(peer) = check.second_server {
-            self.visits[visit].has_copy = true;
-            self.send(visit, peer, false, time);
-        }
         if let Some(interval) = check.interval {
             self.schedule_check(attempt, interval, time);
         }
     }
 
     fn respond(&mut self, attempt: usize, is_error: bool, time: u64) {
-        let Attempt { visit, server, is_trial, wait, .. } = self.attempts[attempt];
-        let Visit { client, has_copy, outcome: None, .. } = self.visits[visit] else { return };
+        let Attempt { visit, server, wait, .. } = self.attempts[attempt];
+        let Visit { client, outcome: None, .. } = self.visits[visit] else { return };
         let event = match is_error {
             true => ResponseEvent::Failed { is_late: wait.is_late, has_response: true },
             false => wait.served(clock(time)),
         };
         let notice = self.pool.record_event(server, event, &client, clock(time));
         self.notice_count += usize::from(notice.is_some());
-        let is_failed_trial = is_error && is_trial && !has_copy;
-        match is_failed_trial.then(|| self.pool.pick_after_failed_trial(server, clock(time))) {
-            Some(Some(peer)) => {
-                self.visits[visit].has_copy = true;
-                self.send(visit, peer, false, time);
-            }
-            _ => self.visits[visit].outcome = Some((time, is_error)),
-        }
+        self.visits[visit].outcome = Some((time, is_error));
     }
 
     /// Returns the percentage of the requests that a server has got.
@@ -218,8 +204,6 @@ fn check_healthy(sites: &[Site]) {
     const RUN_COUNT: u64 = 10;
     for site in sites {
         let name = site.name;
-        // Copies come in clusters, so their rate shows only over several runs.
-        let mut copies = 0;
         for seed in 1..=RUN_COUNT {
             let simulation = Simulation::run(site, 10_000, seed);
             let total_weight: u32 = site.weights.iter().sum();
@@ -229,9 +213,7 @@ fn check_healthy(sites: &[Site]) {
                 assert!((share - expected).abs() <= 3.0, "{name}: server {server} got {share:.1}%");
             }
             assert_eq!(simulation.notice_count, 0, "{name} was logged");
-            copies += (simulation.attempts.len() - simulation.visits.len()) as u64;
         }
-        assert!(copies <= RUN_COUNT, "{name}: {copies} of 100,000 requests were sent twice");
     }
 }
 
@@ -319,9 +301,9 @@ fn broken_server_costs_few_requests() {
         if server == 1 && time > 2_000 { fault } else { PAGE }
     }
     let faults: [(&str, Application, _); 3] = [
-        ("frozen", |server, time, _| after_two_seconds(server, time, Work(60_000, false)), (0, 25)),
+        ("frozen", |server, time, _| after_two_seconds(server, time, Work(60_000, false)), (25, 0)),
         ("slow", |server, time, _| after_two_seconds(server, time, Work(3_000, false)), (0, 25)),
-        ("failing", |server, time, _| after_two_seconds(server, time, ERROR), (5, 0)),
+        ("failing", |server, time, _| after_two_seconds(server, time, ERROR), (12, 0)),
     ];
     for (name, application, (failed_max, late_max)) in faults {
         let site = Site { application, ..SITE };
@@ -333,7 +315,7 @@ fn broken_server_costs_few_requests() {
 }
 
 #[test]
-fn frozen_server_of_a_quiet_site_is_reported_although_second_copies_end_its_trials() {
+fn frozen_server_of_a_quiet_site_is_reported() {
     let application: Application =
         |server, time, _| if server == 1 && time > 10_000 { Work(600_000, false) } else { PAGE };
     let site = Site { requests_per_second: 2.0, is_periodic: true, application, ..SITE };
