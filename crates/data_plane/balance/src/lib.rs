@@ -10,6 +10,7 @@
 //! - Other strategies: `least_loaded.rs`, `power_of_two.rs`, `rendezvous.rs`
 //! - Sticky cookies and stick tables: `sticky_cookie.rs`, `stick_table.rs`
 //! - Health: `health.rs`, `rise_fall.rs`, `failure_window.rs`, `rate_window.rs`
+//! - What counts as a success, also for alerts: `success.rs`
 //! - Suspect, refusing and silent servers: `reachability/`
 //! - Servers that fail or stall beside their peers: `avoidance/`
 //! - The order of a queue whose clients leave: `abandonment.rs`
@@ -38,6 +39,7 @@ mod session_lifetime;
 mod stick_table;
 mod sticky_cookie;
 mod strategy;
+mod success;
 
 pub use self::abandonment::Abandonment;
 pub use self::coarse_instant::CoarseInstant;
@@ -57,3 +59,4 @@ pub use self::session_lifetime::SessionLifetime;
 pub use self::stick_table::StickTable;
 pub use self::sticky_cookie::{StickyCookies, StickyMatch, cookie_name};
 pub use self::strategy::{BalancingStrategy, PoolMembers};
+pub use self::success::{ResponseClass, effective_status};
