@@ -53,6 +53,7 @@
 //!
 //! - Forwarding: `upstream/forward.rs`, then `upstream/non_multiplexed/send.rs` or
 //!   `upstream/http2/send.rs`
+//! - When a request is sent twice: `upstream/resend.rs`
 //! - Holding requests while a service restarts: `holding/`, `http/hold.rs`
 //! - Idle connections: `upstream/pool.rs`, `upstream/idle_expiry.rs`, `upstream/idle_list.rs`
 //! - Pinned connections (NTLM): `upstream/ntlm_pinning.rs`

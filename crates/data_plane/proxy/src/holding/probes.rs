@@ -114,7 +114,7 @@ async fn probe_servers(pool: &ServerPool) -> Result<(), OutageSign> {
     Err(worst_sign)
 }
 
-async fn probe(endpoint: &Endpoint) -> Result<(), OutageSign> {
+pub(crate) async fn probe(endpoint: &Endpoint) -> Result<(), OutageSign> {
     // A port that hangs closes the connection too, when it gives up. So only a prompt close counts,
     // and a late one is checked with another connection.
     loop {

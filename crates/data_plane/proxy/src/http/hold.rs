@@ -275,7 +275,7 @@ impl ExchangeDriver<'_> {
         let now = self.worker.clock.coarse_now();
         // An `nginx` block has its own fallbacks, and Ferrovia's own requests have no client.
         let is_routed_by_client = self.origin.is_some() && self.downstream.settings.is_some();
-        let may_send = !exchange.request.body.is_spent() && self.is_unreceived(outage, exchange);
+        let may_send = !exchange.request.body.is_spent() && !exchange.delivery.may_be_processed();
         let has_fallback = exchange.cache_notes.has_stale_fallback()
             || self.chain.interceptors.iter().any(|it| it.covers_outage(now))
             || self.attempts.parent.is_some_and(|it| has_other_responder(it.service, service, now));
@@ -284,20 +284,6 @@ impl ExchangeDriver<'_> {
             !current.pool.hold_timeout().is_zero() && current.pool.expects_server(now)
         });
         is_routed_by_client && may_send && !has_fallback && is_wanted && !may_be_short(self.worker)
-    }
-
-    /// Returns `true` if no server has received the request. A read that was dropped counts, unless
-    /// a probe shows that the port does not drop every connection.
-    fn is_unreceived(&self, outage: &Outage, exchange: &Exchange) -> bool {
-        if self.attempts.was_replayed.get() {
-            return false;
-        }
-        if exchange.failure.as_ref().is_some_and(ProxyError::is_dropped) {
-            let may_blame_port = outage.drops_connections() || !outage.is_confirmed();
-            return self.attempts.may_duplicate() && may_blame_port;
-        }
-        let is_held_read = self.hold.is_some() && exchange.request.method.is_safe();
-        !exchange.delivery.may_be_processed() || is_held_read
     }
 }
 

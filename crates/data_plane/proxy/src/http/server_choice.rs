@@ -7,9 +7,7 @@ use std::time::Instant;
 
 use ::exchange::{ClientConnectionInfo, ProxyError, Request, Response};
 use balance::CoarseInstant;
-use routing::{
-    Endpoint, InFlightGuard, LoadBalancer, Pick, PickContext, Service, SessionRole, TrialRequest,
-};
+use routing::{InFlightGuard, LoadBalancer, Pick, PickContext, Service, SessionRole, TrialRequest};
 use telemetry::AccessRecord;
 
 use crate::http::exchange_loop::ExchangeDriver;
@@ -132,17 +130,6 @@ impl<'s> ExchangeDriver<'s> {
         let replaces_holder = holder.is_some_and(|it| it.outcomes.is_failing_repeatedly());
         if is_served && (role == SessionRole::Trial || replaces_holder) {
             self.bind_client(balancer, index, request);
-        }
-    }
-
-    /// Excuses the servers that have dropped one request, if there are several. A URL that fails
-    /// everywhere must move no client.
-    #[cold]
-    pub(super) fn excuse_shared_drop(&self, balancer: &LoadBalancer, last: &Endpoint) {
-        let earlier = balancer.servers.iter().map(|server| &*server.endpoint);
-        for endpoint in earlier.filter(|it| self.attempts.failed.contains(&it.id)) {
-            endpoint.responses.excuse_drops();
-            last.responses.excuse_drops();
         }
     }
 

@@ -25,8 +25,7 @@ use crate::upstream::watched_forward::forward_watched;
 
 impl<'s> ExchangeDriver<'s> {
     /// Sends the request to a server. If the server has not processed it, another is tried.
-    /// A safe request is also resent if the server goes silent, and an idempotent one once if the
-    /// server closes the connection without a response.
+    /// A safe request is also resent if the server goes silent.
     ///
     /// Returns `false` if the parent service must choose another child.
     pub(super) async fn try_servers(
@@ -36,9 +35,8 @@ impl<'s> ExchangeDriver<'s> {
         exchange: &mut Exchange,
     ) -> bool {
         let cookie_count = self.chain.sticky_cookies.len();
-        self.attempts.may_resend =
-            exchange.request.body.is_empty() && exchange.request.method.is_idempotent();
-        self.attempts.is_safe = exchange.request.method.is_safe();
+        self.attempts.is_safe =
+            exchange.request.body.is_empty() && exchange.request.method.is_safe();
         if let Some(budget) = balancer.pool.retry_budget() {
             if exchange.record.retry_count == 0 {
                 budget.record_request(self.worker.clock.coarse_now());
@@ -156,7 +154,6 @@ impl<'s> ExchangeDriver<'s> {
         self.attempts.failed.extend(self.last_server_id);
         self.has_waited = true;
         if let Some(failure) = exchange.failure.take() {
-            self.attempts.may_resend &= failure.is_unprocessed() || !failure.is_connection_lost();
             let now = self.worker.clock.now();
             self.worker.failure_log().record_unreachable(&exchange.record, &failure, now);
         }
@@ -260,10 +257,7 @@ impl<'s> ExchangeDriver<'s> {
             result = tracker.finish(result);
         }
         if let Err(failure) = &result {
-            attempt.plan_retry(failure, &request.method);
-            if failure.is_dropped() {
-                self.excuse_shared_drop(balancer, &server.endpoint);
-            }
+            attempt.plan_retry(failure);
             self.session_server_id
                 .take_if(|id| *id == server.endpoint.id && failure.moves_sticky_client());
         }

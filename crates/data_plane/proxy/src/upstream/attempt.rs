@@ -6,16 +6,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use balance::CoarseInstant;
 use balance::reachability::ServerState;
-use exchange::{CgiScript, ProxyError, RetryLimit};
-use http::Method;
+use balance::{CoarseInstant, DrainPhase};
+use exchange::{CgiScript, ProxyError};
 use routing::{Endpoint, LoadBalancer, Reachability, ReportedWait, Server, ServerPool, Service};
 use telemetry::ReasonCode;
 
 use crate::http::request_origin::Downstream;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::recovery_probes;
+use crate::upstream::resend::CloseEvidence;
 use crate::worker::Worker;
 
 /// A request on its way to one server.
@@ -39,12 +39,17 @@ pub(crate) struct AttemptProgress {
     /// Whether the attempt counts toward avoiding its server. A site check does not.
     pub(crate) is_judged: bool,
     pub(crate) wait: Cell<ReportedWait>,
+    pub(super) close: Cell<CloseEvidence>,
+    /// The request is on its way to this server for the second time.
+    pub(super) is_repeated: Cell<bool>,
+    /// The server may have read the first copy, so a slow connect is no reason to move.
+    pub(super) may_have_been_read: Cell<bool>,
 }
 
 impl AttemptProgress {
     #[inline]
     pub(crate) fn new(pool: &ServerPool) -> Self {
-        Self { is_judged: pool.needs_response_events(), wait: Cell::default() }
+        Self { is_judged: pool.needs_response_events(), ..Self::default() }
     }
 }
 
@@ -56,14 +61,12 @@ pub(crate) struct AttemptHistory<'s> {
     pub(crate) parent: Option<ParentService<'s>>,
     /// The request's script when it reached `parent`.
     pub(crate) parent_script: Option<Arc<CgiScript>>,
-    /// The request is idempotent and has no body.
-    pub(crate) may_resend: bool,
-    /// The method is safe, so a copy that arrives late does no harm.
+    /// The request has a safe method and no body, so a copy that arrives late does no harm.
     pub(crate) is_safe: bool,
+    /// The request has left a server whose connection it had lost. It may do so only once.
+    pub(crate) has_moved: Cell<bool>,
     /// Set by an attempt that gives way to another.
     pub(crate) reroute: Cell<Option<Reroute>>,
-    /// Whether a server has closed a reused connection, perhaps after it received the request.
-    pub(crate) was_replayed: Cell<bool>,
     /// Whether the last attempt has opened its connection.
     pub(crate) has_new_connection: Cell<bool>,
     /// When the last attempt began to wait for a slot, if it had to.
@@ -73,7 +76,7 @@ pub(crate) struct AttemptHistory<'s> {
 impl AttemptHistory<'_> {
     /// Returns `true` if the request may be resent while its first copy may still arrive.
     pub(crate) fn may_duplicate(&self) -> bool {
-        self.may_resend && self.is_safe
+        self.is_safe && !self.has_moved.get()
     }
 
     /// Returns a history that has used up its reroutes, so that the request stays with its server.
@@ -180,13 +183,18 @@ impl Attempt<'_> {
 
     /// Decides whether a failed request goes to another server, unless that is settled.
     #[cold]
-    pub(crate) fn plan_retry(&self, failure: &ProxyError, method: &Method) {
+    pub(crate) fn plan_retry(&self, failure: &ProxyError) {
         let (history, pool) = (self.history, &self.balancer.pool);
         // Unreachable servers are skipped for a while. Others, such as those with an untrusted
         // certificate, would each cost every request a handshake.
         let is_unsent = failure.is_unprocessed()
             && (failure.is_unreachable() || history.failed.len() < REROUTES_MAX);
-        let is_resend = !is_unsent && failure.allows_resend(method) && history.may_resend;
+        // The request has not harmed a server that this side has left: for its silence, or at the
+        // deadline of a drain.
+        let is_left =
+            failure.is_abandoned || self.server.endpoint.overrides.has_reached(DrainPhase::Closing);
+        let is_resend =
+            !is_unsent && is_left && failure.is_connection_lost() && history.may_duplicate();
         if history.reroute.get().is_some() || !(is_unsent || is_resend) {
             return;
         }
@@ -194,11 +202,8 @@ impl Attempt<'_> {
         let has_untried = failed.len() < self.balancer.servers.len() + REROUTES_MAX
             && pool.has_untried_server(&failed, failure.is_upstream_timeout(), self.now());
         let parent = || self.find_reroute().filter(|reroute| *reroute == Reroute::Parent);
-        // A request that reached no server adds no load.
-        let is_affordable = || !is_resend || pool.retry_budget().is_none_or(|it| it.try_acquire());
-        history.reroute.set(
-            has_untried.then_some(Reroute::NextPick).or_else(parent).filter(|_| is_affordable()),
-        );
+        history.reroute.set(has_untried.then_some(Reroute::NextPick).or_else(parent));
+        history.has_moved.update(|earlier| earlier || is_resend);
     }
 
     fn now(&self) -> CoarseInstant {

@@ -1,20 +1,20 @@
 //! hot path
 //!
-//! Request forwarding: gets an upstream connection, and retries where that is safe.
+//! Request forwarding: gets an upstream connection, and sends the request.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use exchange::{Body, ProxyError, Request, Response};
+use exchange::{Body, LocalFuture, ProxyError, Request, Response};
 
 use crate::http::grpc;
 use crate::upstream::attempt::Attempt;
 use crate::upstream::connect::{connect, may_speak_http2};
-use crate::upstream::http2;
 use crate::upstream::non_multiplexed::{late_end, send, send_at_once};
 use crate::upstream::ntlm_pinning::{PinOwner, has_connection_credentials, is_pinned_to};
+use crate::upstream::{http2, resend};
 
 /// If connecting takes longer, the server's listen backlog may be full.
 const SLOW_CONNECT_THRESHOLD: Duration = Duration::from_millis(100);
@@ -47,21 +47,33 @@ pub(crate) async fn forward(
             is_replayable = can_replay(request);
         }
         let replay_body = is_replayable.then(|| request.body.clone_buffered());
-        match send_at_once(attempt, request, lease).await {
-            // The server closed the idle connection while the request was in flight.
-            Err(failure) if failure.allows_resend(&request.method) && replay_body.is_some() => {
+        return match send_at_once(attempt, request, lease).await {
+            Err(failure) if replay_body.is_some() && resend::may_repeat(attempt, request) => {
                 request.body = replay_body.unwrap_or_default();
-                attempt.history.was_replayed.set(true);
+                Box::pin(resend::repeat(attempt, request, failure)).await
             }
-            result => return result,
+            result => result,
+        };
+    }
+    match forward_unpooled(attempt, request).await {
+        Err(failure) if !request.body.is_spent() && resend::may_repeat(attempt, request) => {
+            Box::pin(resend::repeat(attempt, request, failure)).await
         }
+        result => result,
     }
-    if request.upgrade().is_none() && may_speak_http2(attempt.server, transport) {
-        // Boxed, so that it does not enlarge every exchange future.
-        return Box::pin(http2::forward(attempt, request)).await;
+}
+
+/// Sends the request over HTTP/2, or over a new connection. Boxed, so that it does not enlarge every
+/// exchange future.
+pub(super) fn forward_unpooled<'a>(
+    attempt: &'a Attempt<'a>,
+    request: &'a mut Request,
+) -> LocalFuture<'a, Result<Response, ProxyError>> {
+    if request.upgrade().is_none() && may_speak_http2(attempt.server, &attempt.balancer.transport) {
+        Box::pin(http2::forward(attempt, request))
+    } else {
+        Box::pin(connect_and_forward(attempt, request))
     }
-    // Also boxed, because new connections are rare.
-    Box::pin(connect_and_forward(attempt, request)).await
 }
 
 /// Returns `true` for a gRPC call, which a pinned connection cannot carry, because that speaks
@@ -110,19 +122,7 @@ async fn connect_and_forward(
         return forward(attempt, request).await;
     };
     let lease = attempt.connections.lease_new(Box::new(connected?), attempt.server, transport);
-    let is_bodiless = request.body.is_empty();
-    let result = send(attempt, request, lease).await;
-    match result {
-        // Restarting an application closes the connections that wait for one of its processes.
-        Err(failure)
-            if attempt.server.scheme.is_cgi_gateway()
-                && is_bodiless
-                && failure.allows_resend(&request.method) =>
-        {
-            Err(ProxyError { request_was_sent: false, ..failure })
-        }
-        result => result,
-    }
+    send(attempt, request, lease).await
 }
 
 /// Sends the request over the client's pinned connection, or over a new one that is then pinned.

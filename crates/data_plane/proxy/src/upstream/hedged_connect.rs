@@ -34,7 +34,7 @@ impl Attempt<'_> {
 
     /// Resolves when the request must go elsewhere.
     async fn hedge(&self) -> ProxyError {
-        if !self.has_peers() {
+        if !self.has_peers() || self.progress.may_have_been_read.get() {
             return std::future::pending().await;
         }
         let (endpoint, started_at) = (&self.server.endpoint, Instant::now());

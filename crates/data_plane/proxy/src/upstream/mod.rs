@@ -29,6 +29,7 @@ pub(crate) mod pool;
 pub(crate) mod prepare_request;
 mod protocol_trait;
 pub(crate) mod recovery_probes;
+mod resend;
 mod response_timer;
 pub(crate) mod server_watch;
 mod uwsgi;

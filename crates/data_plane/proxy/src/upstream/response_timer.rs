@@ -22,6 +22,7 @@ use crate::net::{KeepAliveGuard, KeepAlivePace, Socket};
 use crate::upstream::attempt::{Attempt, Reroute};
 use crate::upstream::balancer_feedback::record_wait;
 use crate::upstream::recovery_probes;
+use crate::upstream::resend::{self, CloseEvidence};
 
 const FIRST_CHECK: Duration = routing::ReportedWait::FIRST_CHECK;
 
@@ -30,8 +31,15 @@ pub(super) trait SentOn {
     /// Calls `inspect`, unless the socket is closed.
     fn with_socket(&self, inspect: &mut dyn FnMut(&Socket));
 
-    /// Returns `true` if the caller replays an idempotent request when this connection is lost.
+    /// Returns `true` if the connection has carried another request.
     fn is_reused(&self) -> bool;
+
+    /// Returns the kernel's account of the connection, where there is one.
+    fn delivery(&self) -> Option<system::TcpDelivery> {
+        let mut delivery = None;
+        self.with_socket(&mut |socket| delivery = system::tcp_delivery(socket.tcp()).ok());
+        delivery
+    }
 
     /// Keeps further requests off a multiplexed connection.
     fn retire(&self) {}
@@ -123,6 +131,22 @@ impl<'a> ResponseTimer<'a> {
         Poll::Pending
     }
 
+    /// Records whether a failure is that of a stale connection.
+    #[cold]
+    pub(super) fn note_close(&self, failure: &ProxyError) {
+        let Attempt { worker, history, progress, .. } = self.attempt;
+        if !self.connection.is_reused() || !failure.is_connection_lost() {
+            return;
+        }
+        if !failure.is_abandoned {
+            let waited = self.sent_at.map(|it| worker.clock.now() - it).unwrap_or_default();
+            let is_stale = resend::has_closed_promptly(self.connection, waited);
+            progress.close.set(CloseEvidence { is_stale, is_unread: false });
+        } else if history.may_duplicate() {
+            progress.close.set(CloseEvidence::FORGOTTEN);
+        }
+    }
+
     #[inline(never)]
     fn check_upload(&mut self, context: &mut Context<'_>) -> Result<(), ProxyError> {
         if self.attempt.balancer.pool.needs_response_times() {
@@ -192,10 +216,7 @@ impl<'a> ResponseTimer<'a> {
             has_peers: self.attempt.has_peers(),
             is_server_in_doubt: state != ServerState::Reachable || !endpoint.health.is_up(now),
         };
-        let mut delivery = None;
-        self.connection
-            .with_socket(&mut |socket| delivery = system::tcp_delivery(socket.tcp()).ok());
-        let Some(delivery) = delivery else {
+        let Some(delivery) = self.connection.delivery() else {
             // Without the kernel's account, only the probes of other requests tell.
             if state == ServerState::Silent {
                 self.connection.retire();

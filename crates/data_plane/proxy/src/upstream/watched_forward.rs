@@ -3,13 +3,19 @@
 use std::any::Any;
 use std::pin::pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use exchange::{Body, BodyError, BodyFrame, BodyStream, ProxyError, Request, Response};
 use telemetry::ReasonCode;
 
+use crate::net::ConnectMode;
 use crate::upstream::attempt::Attempt;
+use crate::upstream::connect::connect_with_timeout;
 use crate::upstream::forward::forward;
 use crate::upstream::server_watch::ServerWatch;
+
+/// Long enough for the kernel to repeat a lost SYN.
+const SILENCE_MIN: Duration = Duration::from_millis(1500);
 
 /// Forwards a request, and aborts it or its response body when the server is marked down.
 pub(crate) async fn forward_watched(
@@ -17,9 +23,14 @@ pub(crate) async fn forward_watched(
     request: &mut Request,
 ) -> Result<Response, ProxyError> {
     let watch = attempt.worker.server_watches.watch(&attempt.server.endpoint);
-    let forwarding = pin!(forward(attempt, request));
-    let Some(result) = watch.cancel_on_down(forwarding).await else {
-        return Err(ProxyError::abandoned(ReasonCode::ServerMarkedDown));
+    let outcome = watch.cancel_on_down(pin!(forward(attempt, request))).await;
+    let Some(result) = outcome else {
+        // The request itself may have blocked the server. It moves only if the machine is silent.
+        let is_abandoned = attempt.history.may_duplicate() && is_silent(attempt).await;
+        return Err(ProxyError {
+            is_abandoned,
+            ..ProxyError::after_sending(ReasonCode::ServerMarkedDown)
+        });
     };
     let mut response = result?;
     response.body = match response.body.take() {
@@ -27,6 +38,16 @@ pub(crate) async fn forward_watched(
         body => body,
     };
     Ok(response)
+}
+
+/// Returns `true` if the server's machine neither accepts nor refuses a connection.
+async fn is_silent(attempt: &Attempt<'_>) -> bool {
+    let (endpoint, client) = (&attempt.server.endpoint, attempt.connections.client);
+    let mode = ConnectMode::EitherSendsFirst;
+    let connected = connect_with_timeout(endpoint, client, mode, Some(SILENCE_MIN)).await;
+    connected.is_err_and(|it| {
+        matches!(it.reason, ReasonCode::ConnectTimeout | ReasonCode::ConnectFailed)
+    })
 }
 
 /// A streaming response body that fails when its server is marked down.

@@ -91,19 +91,13 @@ pub(crate) async fn forward(
             displacements += 1;
             continue;
         }
-        // As for HTTP/1.1: a reused connection that fails was already closing.
-        let was_closing = is_reused && is_connection_lost && failure.allows_resend(&request.method);
         let is_upstream_close = matches!(
             failure.reason,
             ReasonCode::UpstreamClosedBeforeHeaders | ReasonCode::UpstreamResetBeforeHeaders
         );
-        if !is_upstream_close
-            || (failure.request_was_sent && !was_closing)
-            || attempts >= ATTEMPTS_MAX
-        {
+        if !is_upstream_close || failure.request_was_sent || attempts >= ATTEMPTS_MAX {
             return Err(failure);
         }
-        attempt.history.was_replayed.update(|earlier| earlier || failure.request_was_sent);
         attempts += 1;
     }
 }
@@ -349,7 +343,7 @@ async fn await_head(
     let mut timer = ResponseTimer::new(attempt, request, timer, slot);
     let local_error =
         |reason| Poll::Ready(Err(AwaitHeadError::Local(ProxyError::after_sending(reason))));
-    poll_fn(|context| {
+    let head = poll_fn(|context| {
         match upload.as_mut().filter(|upload| !upload.is_finished()).map(|o| o.poll(context)) {
             Some(Poll::Pending) => {}
             Some(Poll::Ready(Err(Http2UploadError::Client(error)))) => {
@@ -405,7 +399,16 @@ async fn await_head(
         let write_progress = upload.as_ref().and_then(Http2Upload::progress_if_blocked);
         local_error(ready!(deadlines.poll(UpstreamWait { read_progress, write_progress }, context)))
     })
-    .await
+    .await;
+    // The kernel cannot tell which of a connection's requests were read, so only the time counts.
+    match &head {
+        Err(AwaitHeadError::Local(failure)) => timer.note_close(failure),
+        Err(AwaitHeadError::Stream(error)) if error.is_io() => {
+            timer.note_close(&classify_stream_error(error, &slot.connection).0);
+        }
+        _ => {}
+    }
+    head
 }
 
 /// Polls for the head and any available body data, so that small responses complete in one step.

@@ -23,6 +23,7 @@ use crate::upstream::non_multiplexed::upload::{BodyUpload, UploadError, progress
 use crate::upstream::ntlm_pinning::{PinOwner, has_connection_challenge};
 use crate::upstream::pool::ConnectionLease;
 use crate::upstream::protocol_trait::{ForwardContext, UploadFraming};
+use crate::upstream::resend::{self, CloseEvidence};
 use crate::upstream::response_timer::{ResponseTimer, SentOn};
 use crate::upstream::{CONTINUE_TIMEOUT, is_interim, loop_detection};
 
@@ -85,6 +86,9 @@ pub(crate) async fn send_at_once(
         Err(failure) => {
             if failure.reason == ReasonCode::ClientGone && upload.is_none() {
                 keep_slot_until_response(attempt, lease, request.method.clone());
+            } else if failure.is_dropped() && attempt.history.may_duplicate() {
+                let is_unread = Box::pin(resend::is_unread(&lease.connection, &failure)).await;
+                attempt.progress.close.update(|close| CloseEvidence { is_unread, ..close });
             }
             return Err(failure);
         }
@@ -203,6 +207,9 @@ async fn await_head(
         deadlines.poll(wait, context).map(|reason| Err(failure_for(reason)))
     })
     .await;
+    if let Err(failure) = &head {
+        timer.note_close(failure);
+    }
     drop(timer);
     if let Some(local_timer) = local_timer {
         attempt.worker.clock.recycle_timer(local_timer);

@@ -1,0 +1,110 @@
+//! Decides what follows when a server closes a connection without a response.
+//!
+//! The request may have crashed the server, so it must not be passed on. But servers also close
+//! connections that are idle, and all of them when they stop. The request then goes once more to the
+//! *same* server, and moves only if that has gone away.
+
+use std::time::Duration;
+
+use exchange::{ProxyError, Request, Response};
+use telemetry::ReasonCode;
+
+use crate::holding::{OutageSign, probes};
+use crate::upstream::attempt::Attempt;
+use crate::upstream::forward::forward_unpooled;
+use crate::upstream::non_multiplexed::connection::Connection;
+use crate::upstream::response_timer::SentOn;
+
+/// How much later than two round trips a stale connection may close. A busy server, or a forwarder in
+/// front of it, passes the close on late.
+const STALE_CLOSE_MARGIN: Duration = Duration::from_millis(100);
+/// The wait for a reset that follows a TLS `close_notify`, or a half-close.
+const LATE_RESET_WAIT: Duration = Duration::from_millis(10);
+
+/// What a close without a response shows.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CloseEvidence {
+    /// A pooled connection has closed right after the request, as a stale one does.
+    pub(super) is_stale: bool,
+    /// The kernel shows that the application has not read the request. An application can also read
+    /// it and then reset, so this holds only for a request that may be duplicated.
+    pub(super) is_unread: bool,
+}
+
+impl CloseEvidence {
+    /// A connection that a firewall has forgotten.
+    pub(super) const FORGOTTEN: Self = Self { is_stale: true, is_unread: true };
+}
+
+/// Returns `true` if a connection has closed within about one round trip of its request.
+pub(super) fn has_closed_promptly(connection: &dyn SentOn, waited: Duration) -> bool {
+    let delivery = connection.delivery();
+    // The close was the last acknowledgment, and a busy worker may notice it late.
+    let allowance = delivery.map(|it| 2 * it.round_trip_time + it.last_acknowledgment_age);
+    waited <= STALE_CLOSE_MARGIN + allowance.unwrap_or_default()
+}
+
+/// Returns `true` if the server has closed a connection before its application read the request.
+///
+/// A kernel resets a connection that is closed with unread data, and does not acknowledge data that
+/// arrives later. A crash after reading gives an orderly close that acknowledges everything.
+pub(super) async fn is_unread(connection: &Connection, failure: &ProxyError) -> bool {
+    {
+        let socket = connection.socket.borrow();
+        if !socket.read_buffer.is_empty() {
+            return false;
+        }
+        let has_failed_to_write = !socket.is_drained();
+        if failure.reason == ReasonCode::UpstreamResetBeforeHeaders
+            || has_failed_to_write
+            || system::tcp_delivery(socket.stream.tcp()).is_ok_and(|it| it.is_unacknowledged)
+        {
+            return true;
+        }
+    }
+    tokio::time::sleep(LATE_RESET_WAIT).await;
+    matches!(connection.socket.borrow().stream.tcp().take_error(), Ok(Some(_)))
+}
+
+/// Returns `true` if a request whose body is still there goes once more to the same server.
+pub(super) fn may_repeat(attempt: &Attempt<'_>, request: &Request) -> bool {
+    let close = attempt.progress.close.get();
+    let is_unread = close.is_unread && attempt.history.may_duplicate();
+    !attempt.progress.is_repeated.get()
+        && (is_unread || close.is_stale && request.method.is_idempotent())
+}
+
+/// Sends a request to the same server again. If the result is a failure before sending, the request
+/// may move or wait like one that no server has received.
+pub(super) async fn repeat(
+    attempt: &Attempt<'_>,
+    request: &mut Request,
+    first_failure: ProxyError,
+) -> Result<Response, ProxyError> {
+    let Attempt { progress, history, server, .. } = attempt;
+    let is_unread = progress.close.take().is_unread && history.may_duplicate();
+    progress.is_repeated.set(true);
+    progress.may_have_been_read.set(!is_unread);
+    let failure = match forward_unpooled(attempt, request).await {
+        Err(failure) if !failure.request_was_sent || progress.close.get().is_unread => failure,
+        result => return result,
+    };
+    if !history.may_duplicate() {
+        return Err(first_failure);
+    }
+    let unsent = if is_unread && !failure.request_was_sent {
+        failure
+    } else {
+        let probe = attempt.downstream.cancel_on_disconnect(probes::probe(&server.endpoint));
+        let detail = match probe.await? {
+            Err(OutageSign::NoServer) if is_unread => "the server has stopped",
+            // A forwarder such as Docker's published port reads each request itself. Behind it, a
+            // graceful stop cannot be told from a crash.
+            Err(OutageSign::DroppedProbe) => "the port closes each connection",
+            _ => return Err(first_failure),
+        };
+        ProxyError::before_sending(ReasonCode::ConnectRefused).with_detail(detail)
+    };
+    history.has_moved.set(true);
+    Err(unsent)
+}
