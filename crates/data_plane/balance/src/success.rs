@@ -15,7 +15,7 @@ pub enum ResponseClass {
 
 impl ResponseClass {
     /// Classifies an [`effective_status`]. `has_worked` tells whether the page has ever succeeded.
-    pub fn new(status: u16, has_worked: impl FnOnce() -> bool) -> Self {
+    pub fn new(status: u16, has_worked: impl Fn() -> bool) -> Self {
         match status {
             ..400 => Self::Success,
             400 | 404 | 421 if has_worked() => Self::LostPage,
