@@ -2,8 +2,7 @@
 //!
 //! Every protocol asks the same methods:
 //! - Whose fault is it? [`ProxyError::side`] and [`ProxyError::counts_against_server`].
-//! - May another server get the request? [`ProxyError::is_unprocessed`] and
-//!   [`ProxyError::allows_resend`].
+//! - May another server get the request? [`ProxyError::is_unprocessed`].
 //! - Does a sticky client stay? [`ProxyError::moves_sticky_client`].
 
 use http::StatusCode;
@@ -160,15 +159,6 @@ impl ProxyError {
             && self.refusal.is_none()
             && !self.is_abandoned
             && !self.is_cancelled
-    }
-
-    /// Returns `true` if a request with this method may be resent without an operator's `retry`.
-    ///
-    /// Idempotence covers a repetition, but not a reordering (RFC 9110, 9.2.2). After an abandoned
-    /// connection, the first copy of a write could run after the client's next one.
-    pub fn allows_resend(&self, method: &http::Method) -> bool {
-        self.is_connection_lost()
-            && if self.is_abandoned { method.is_safe() } else { method.is_idempotent() }
     }
 
     /// Returns `true` if the upstream was too slow for one of the transport's timeouts.

@@ -48,16 +48,16 @@ pub(crate) async fn forward(
         }
         let replay_body = is_replayable.then(|| request.body.clone_buffered());
         return match send_at_once(attempt, request, lease).await {
-            Err(failure) if replay_body.is_some() && resend::may_repeat(attempt, request) => {
+            Err(failure) if replay_body.is_some() && resend::may_recover(attempt, request) => {
                 request.body = replay_body.unwrap_or_default();
-                Box::pin(resend::repeat(attempt, request, failure)).await
+                Box::pin(resend::recover(attempt, request, failure)).await
             }
             result => result,
         };
     }
     match forward_unpooled(attempt, request).await {
-        Err(failure) if !request.body.is_spent() && resend::may_repeat(attempt, request) => {
-            Box::pin(resend::repeat(attempt, request, failure)).await
+        Err(failure) if !request.body.is_spent() && resend::may_recover(attempt, request) => {
+            Box::pin(resend::recover(attempt, request, failure)).await
         }
         result => result,
     }

@@ -24,8 +24,9 @@ const LATE_RESET_WAIT: Duration = Duration::from_millis(10);
 /// What a close without a response shows.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct CloseEvidence {
-    /// A pooled connection has closed right after the request, as a stale one does.
-    pub(super) is_stale: bool,
+    pub(super) was_pooled: bool,
+    /// The connection has closed right after the request, as a stale one does.
+    pub(super) is_prompt: bool,
     /// The kernel shows that the application has not read the request. An application can also read
     /// it and then reset, so this holds only for a request that may be duplicated.
     pub(super) is_unread: bool,
@@ -33,7 +34,7 @@ pub(crate) struct CloseEvidence {
 
 impl CloseEvidence {
     /// A connection that a firewall has forgotten.
-    pub(super) const FORGOTTEN: Self = Self { is_stale: true, is_unread: true };
+    pub(super) const FORGOTTEN: Self = Self { was_pooled: true, is_prompt: false, is_unread: true };
 }
 
 /// Returns `true` if a connection has closed within about one round trip of its request.
@@ -66,45 +67,66 @@ pub(super) async fn is_unread(connection: &Connection, failure: &ProxyError) -> 
     matches!(connection.socket.borrow().stream.tcp().take_error(), Ok(Some(_)))
 }
 
-/// Returns `true` if a request whose body is still there goes once more to the same server.
-pub(super) fn may_repeat(attempt: &Attempt<'_>, request: &Request) -> bool {
+/// Returns `true` if [`recover`] applies to a failed request whose body is still there.
+pub(super) fn may_recover(attempt: &Attempt<'_>, request: &Request) -> bool {
     let close = attempt.progress.close.get();
-    let is_unread = close.is_unread && attempt.history.may_duplicate();
+    let is_stale = close.was_pooled && close.is_prompt;
     !attempt.progress.is_repeated.get()
-        && (is_unread || close.is_stale && request.method.is_idempotent())
+        && (is_stale && request.method.is_idempotent()
+            || attempt.history.may_duplicate() && (close.is_unread || close.is_prompt))
 }
 
-/// Sends a request to the same server again. If the result is a failure before sending, the request
-/// may move or wait like one that no server has received.
-pub(super) async fn repeat(
+/// Sends a request to the same server again, or finds out whether that has gone away. If the result
+/// is a failure before sending, the request may move or wait like one that no server has received.
+pub(super) async fn recover(
     attempt: &Attempt<'_>,
     request: &mut Request,
     first_failure: ProxyError,
 ) -> Result<Response, ProxyError> {
-    let Attempt { progress, history, server, .. } = attempt;
-    let is_unread = progress.close.take().is_unread && history.may_duplicate();
+    let Attempt { progress, history, .. } = attempt;
+    let first = progress.close.take();
+    let mut is_unread = first.is_unread;
     progress.is_repeated.set(true);
     progress.may_have_been_read.set(!is_unread);
-    let failure = match forward_unpooled(attempt, request).await {
-        Err(failure) if !failure.request_was_sent || progress.close.get().is_unread => failure,
-        result => return result,
-    };
+    if first.was_pooled || is_unread {
+        let failure = match forward_unpooled(attempt, request).await {
+            Ok(response) => return Ok(response),
+            Err(failure) => failure,
+        };
+        let second = progress.close.get();
+        if failure.request_was_sent {
+            if !second.is_unread && !second.is_prompt {
+                return Err(failure);
+            }
+            is_unread &= second.is_unread;
+        } else if is_unread {
+            history.has_moved.set(true);
+            return Err(failure);
+        }
+    }
     if !history.may_duplicate() {
         return Err(first_failure);
     }
-    let unsent = if is_unread && !failure.request_was_sent {
-        failure
-    } else {
-        let probe = attempt.downstream.cancel_on_disconnect(probes::probe(&server.endpoint));
-        let detail = match probe.await? {
-            Err(OutageSign::NoServer) if is_unread => "the server has stopped",
-            // A forwarder such as Docker's published port reads each request itself. Behind it, a
-            // graceful stop cannot be told from a crash.
-            Err(OutageSign::DroppedProbe) => "the port closes each connection",
-            _ => return Err(first_failure),
-        };
-        ProxyError::before_sending(ReasonCode::ConnectRefused).with_detail(detail)
+    let Some(detail) = attempt.downstream.cancel_on_disconnect(absence(attempt, is_unread)).await?
+    else {
+        return Err(first_failure);
     };
     history.has_moved.set(true);
-    Err(unsent)
+    Err(ProxyError::before_sending(ReasonCode::ConnectRefused).with_detail(detail))
+}
+
+/// Describes the absence of the server's application, unless the request may have caused it.
+async fn absence(attempt: &Attempt<'_>, is_unread: bool) -> Option<&'static str> {
+    let mut outcome = probes::probe(&attempt.server.endpoint).await;
+    if outcome == Err(OutageSign::DroppedProbe) {
+        // A process that is exiting also closes one last connection.
+        outcome = probes::probe(&attempt.server.endpoint).await;
+    }
+    match outcome {
+        Ok(()) => None,
+        // A forwarder such as Docker's published port reads each request itself. Behind it, a graceful
+        // stop cannot be told from a crash.
+        Err(OutageSign::DroppedProbe) => Some("the port closes each connection"),
+        Err(_) => is_unread.then_some("the server has stopped"),
+    }
 }

@@ -131,18 +131,19 @@ impl<'a> ResponseTimer<'a> {
         Poll::Pending
     }
 
-    /// Records whether a failure is that of a stale connection.
+    /// Records how a lost connection has ended.
     #[cold]
     pub(super) fn note_close(&self, failure: &ProxyError) {
         let Attempt { worker, history, progress, .. } = self.attempt;
-        if !self.connection.is_reused() || !failure.is_connection_lost() {
+        let was_pooled = self.connection.is_reused();
+        if !failure.is_connection_lost() {
             return;
         }
         if !failure.is_abandoned {
             let waited = self.sent_at.map(|it| worker.clock.now() - it).unwrap_or_default();
-            let is_stale = resend::has_closed_promptly(self.connection, waited);
-            progress.close.set(CloseEvidence { is_stale, is_unread: false });
-        } else if history.may_duplicate() {
+            let is_prompt = resend::has_closed_promptly(self.connection, waited);
+            progress.close.set(CloseEvidence { was_pooled, is_prompt, is_unread: false });
+        } else if was_pooled && history.may_duplicate() {
             progress.close.set(CloseEvidence::FORGOTTEN);
         }
     }

@@ -21,12 +21,12 @@ const fn working(
     Service { name, define, is_working: true }
 }
 
-pub(super) static SERVICES: [Service; 17] = [
+pub(super) static SERVICES: [Service; 18] = [
     working("http", |name, to| one(name, balancer("http", &[to.http]))),
     working("h2c", |name, to| one(name, balancer("h2c", &[to.h2c]))),
     working("fastcgi", |name, to| one(name, balancer("fastcgi", &[to.fastcgi]))),
     working("uwsgi", |name, to| one(name, balancer("uwsgi", &[to.uwsgi]))),
-    working("closing", |name, to| one(name, balancer("http", &[to.closing, to.http]))),
+    working("refusing", |name, to| one(name, balancer("http", &[to.down.address(), to.http]))),
     working("weighted", |name, _| one(name, json!({"weighted": {"services": [{"name": "app"}]}}))),
     working("hashed", |name, _| {
         one(name, json!({"highestRandomWeight": {"services": [{"name": "app"}]}}))
@@ -56,6 +56,11 @@ pub(super) static SERVICES: [Service; 17] = [
         let failover = json!({"failover": {"service": files, "fallback": "app", "errors": errors}});
         vec![(name.to_owned(), failover), (files, json!({"files": {"root": to.root}}))]
     }),
+    Service {
+        name: "closing",
+        define: |name, to| one(name, balancer("http", &[to.closing, to.http])),
+        is_working: false,
+    },
     Service {
         name: "failing",
         define: |name, to| one(name, balancer("http", &[to.failing])),

@@ -39,12 +39,10 @@ enum Fault {
     Nobody,
 }
 
-/// Which requests may go to another server.
+/// Which requests may go to another server. `server_pool/resending.rs` tests servers that go away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Resend {
     Any,
-    /// Idempotent ones without a body.
-    Idempotent,
     Never,
 }
 
@@ -57,10 +55,10 @@ enum Sticky {
 
 const TABLE: [(Failure, Verdict); 9] = [
     (Failure::RefusesConnection, verdict(Fault::Server, Resend::Any, Sticky::Moves)),
-    (Failure::ResetsBeforeReading, verdict(Fault::Server, Resend::Idempotent, Sticky::Stays)),
-    (Failure::ClosesWithoutResponse, verdict(Fault::Server, Resend::Idempotent, Sticky::Stays)),
+    (Failure::ResetsBeforeReading, verdict(Fault::Server, Resend::Never, Sticky::Stays)),
+    (Failure::ClosesWithoutResponse, verdict(Fault::Server, Resend::Never, Sticky::Stays)),
     (Failure::RefusesStream, verdict(Fault::Server, Resend::Any, Sticky::Stays)),
-    (Failure::ResetsStream, verdict(Fault::Server, Resend::Idempotent, Sticky::Stays)),
+    (Failure::ResetsStream, verdict(Fault::Server, Resend::Never, Sticky::Stays)),
     (Failure::Stalls, verdict(Fault::Server, Resend::Never, Sticky::Stays)),
     (Failure::RespondsEarly, verdict(Fault::Nobody, Resend::Never, Sticky::Stays)),
     (Failure::ClientLeaves, verdict(Fault::Client, Resend::Never, Sticky::Stays)),

@@ -18,11 +18,12 @@ struct State {
     connections: Mutex<Vec<TcpStream>>,
     heads: Mutex<Vec<String>>,
     released: OnceLock<()>,
+    listener: OnceLock<TcpListener>,
 }
 
 impl Host {
     /// Responds with its name. It holds `/hold-NAME` until [`Self::release`], fails the paths
-    /// that contain `fail-NAME`, and closes the connection at `/crash-NAME`.
+    /// that contain `fail-NAME`, closes the connection at `/crash-NAME`, and also its port at `/exit-NAME`.
     pub(super) fn start(name: &'static str) -> Self {
         Self::start_at(name, ([127, 0, 0, 1], 0).into())
     }
@@ -43,6 +44,10 @@ impl Host {
                 state.heads.lock().expect("a lock").push(head.clone());
                 if head.contains(&format!("/hold-{name}")) {
                     state.released.wait();
+                }
+                if head.contains(&format!("/exit-{name}")) {
+                    let listener = state.listener.get().expect("a listener");
+                    return socket2::SockRef::from(listener).shutdown(std::net::Shutdown::Both);
                 }
                 if head.contains(&format!("/crash-{name}")) {
                     return Ok(());
@@ -80,6 +85,7 @@ impl Host {
             state: Arc::default(),
         };
         let state = Arc::clone(&host.state);
+        state.listener.get_or_init(|| listener.try_clone().expect("a descriptor"));
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let [copy, closer] = [(); 2].map(|()| stream.try_clone().expect("a descriptor"));

@@ -5,6 +5,7 @@ mod changes;
 mod holding;
 mod host;
 mod options;
+mod resending;
 mod retries;
 mod silence;
 mod spikes;

@@ -103,6 +103,22 @@ fn only_safe_requests_are_resent_when_their_server_is_marked_down() {
 }
 
 #[test]
+fn request_that_may_have_blocked_its_server_stays_when_that_is_marked_down() {
+    let [a, b] = ["a", "b"].map(Host::start);
+    let options = |path| {
+        let check = json!({"path": path, "interval": "100ms", "timeout": "20s"});
+        json!({"strategy": "first", "closeConnectionsWhenDown": true, "healthCheck": check})
+    };
+    let hosts = [(&a, json!({})), (&b, json!({}))];
+    let proxy = start(&routes("http", options("/"), &hosts));
+    eventually("the first server is verified", || answers(&proxy, "GET /", 1) == "a");
+    let read = send(&proxy, "GET /hold-a", "");
+    a.await_request("/hold-a");
+    proxy.apply_file("r.yml", &routes("http", options("/fail-a"), &hosts).to_string());
+    assert_eq!((answer(read), b.count("/hold-a")), ("502".to_owned(), 0));
+}
+
+#[test]
 fn server_dropping_syns_is_not_declared_dead_while_an_idle_connection_is_alive() {
     for witness in PROTOCOLS {
         let Some((a, b)) = pair() else { return };
