@@ -5,6 +5,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicU64};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::CoarseInstant;
@@ -17,6 +18,8 @@ pub struct Abandonment {
     /// A moving average of how long those clients waited.
     client_timeout_ms: AtomicU64,
     newest_first_until: AtomicU64,
+    /// The clients that have left within [`DEPARTURE_TIME`], and when.
+    departures: Mutex<Vec<(Box<[u8]>, CoarseInstant)>>,
 }
 
 impl Abandonment {
@@ -26,7 +29,10 @@ impl Abandonment {
     }
 
     /// Records that a client has left, in the queue or after it.
-    pub fn record_abandoned(&self, waited: Duration, now: CoarseInstant) {
+    pub fn record_abandoned(&self, client: &[u8], waited: Duration, now: CoarseInstant) {
+        if !self.is_new_departure(client, now) {
+            return;
+        }
         let outcomes = self.outcomes.load(Relaxed) << 1 | 1;
         self.outcomes.store(outcomes, Relaxed);
         let sample = waited.as_millis() as u64;
@@ -54,8 +60,23 @@ impl Abandonment {
         let timeout = Duration::from_millis(self.client_timeout_ms.load(Relaxed));
         self.serves_newest_first(now) && ((timeout / 2).max(WAIT_MIN)..timeout).contains(&waited)
     }
+
+    /// A closed tab abandons all its requests at once, and counts as one. Visitors who share an
+    /// address leave at different times.
+    fn is_new_departure(&self, client: &[u8], now: CoarseInstant) -> bool {
+        let mut departures = self.departures.lock().unwrap_or_else(PoisonError::into_inner);
+        departures.retain(|(_, time)| now.duration_since(*time) < DEPARTURE_TIME);
+        let is_new = departures.iter().all(|(other, _)| **other != *client);
+        // With more clients than outcomes, most have left in any case.
+        if is_new && departures.len() < u16::BITS as usize {
+            departures.push((client.into(), now));
+        }
+        is_new
+    }
 }
 
+/// The requests of one address that are abandoned within this time count as one.
+const DEPARTURE_TIME: Duration = Duration::from_millis(250);
 /// No request is refused sooner, however quickly other clients leave.
 const WAIT_MIN: Duration = Duration::from_millis(500);
 
@@ -70,8 +91,8 @@ mod tests {
     /// `x` is a client that leaves after three seconds, and `.` one that is served.
     fn after(outcomes: &str) -> Abandonment {
         let abandonment = Abandonment::default();
-        outcomes.chars().for_each(|outcome| match outcome {
-            'x' => abandonment.record_abandoned(Duration::from_secs(3), at(0)),
+        outcomes.chars().zip(0..).for_each(|(outcome, client)| match outcome {
+            'x' => abandonment.record_abandoned(&[client], Duration::from_secs(3), at(0)),
             _ => abandonment.record_served(),
         });
         abandonment
@@ -84,9 +105,23 @@ mod tests {
     }
 
     #[test]
+    fn closed_tabs_count_once_but_visitors_behind_one_address_each_count() {
+        let check = |departure: fn(u64) -> (u8, u64), expected| {
+            let abandonment = Abandonment::default();
+            for (client, second) in (0..32).map(departure) {
+                abandonment.record_abandoned(&[client], Duration::from_secs(30), at(second));
+            }
+            assert_eq!(abandonment.serves_newest_first(at(32)), expected);
+        };
+        check(|_| (0, 0), false);
+        check(|request| (request as u8 % 2, 0), false);
+        check(|request| (0, request), true);
+    }
+
+    #[test]
     fn order_returns_when_clients_stop_leaving() {
         let abandonment = after(&format!("{}{}", "x".repeat(9), ".".repeat(20)));
-        abandonment.record_abandoned(Duration::from_secs(3), at(5));
+        abandonment.record_abandoned(b"a", Duration::from_secs(3), at(5));
         assert_eq!([11, 12].map(|time| abandonment.serves_newest_first(at(time))), [true, false]);
     }
 

@@ -67,7 +67,8 @@ impl<'s> ExchangeDriver<'s> {
             let timer = UpstreamTimer::start(&exchange.record, self.downstream.upload_wait());
             let result = self.try_server(service, balancer, exchange).await;
             if let Some(queued_at) = self.attempts.queued_at.take() {
-                record_queue_outcome(&balancer.pool, queued_at, &result);
+                let client = self.downstream.balancing_key(&exchange.request);
+                record_queue_outcome(&balancer.pool, client, queued_at, &result);
             }
             self.store_result(result, timer, exchange);
             if balancer.denies_accel_redirect {

@@ -54,6 +54,7 @@ pub(crate) async fn wait_for_server(
 #[cold]
 pub(crate) fn record_queue_outcome(
     pool: &ServerPool,
+    client: &[u8],
     queued_at: CoarseInstant,
     result: &Result<Response, ProxyError>,
 ) {
@@ -61,7 +62,7 @@ pub(crate) fn record_queue_outcome(
         Ok(_) => pool.abandonment().record_served(),
         Err(failure) if failure.reason == ReasonCode::ClientGone => {
             let now = CoarseInstant::from_instant(Instant::now());
-            pool.abandonment().record_abandoned(now.duration_since(queued_at), now);
+            pool.abandonment().record_abandoned(client, now.duration_since(queued_at), now);
         }
         Err(_) => {}
     }

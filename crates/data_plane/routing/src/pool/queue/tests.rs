@@ -211,7 +211,9 @@ fn newest_request_goes_first_while_most_clients_leave() {
         let [a, _b] = ["a", "b"].map(|host| ask(&service, host).server().expect("room"));
         let pool = &service.load_balancer().expect("a load balancer").pool;
         let now = CoarseInstant::from_instant(Instant::now());
-        (0..9).for_each(|_| pool.abandonment().record_abandoned(Duration::from_secs(600), now));
+        (0..9).for_each(|client| {
+            pool.abandonment().record_abandoned(&[client], Duration::from_secs(600), now)
+        });
         let [mut older, mut newer] = [(); 2].map(|()| ask(&service, ""));
         assert!(older.is_waiting() && newer.is_waiting());
         drop(a);
