@@ -345,6 +345,12 @@ impl DataPlane {
         self.workers.http3_counters.snapshot()
     }
 
+    /// Sets whether a drain leaves an idle connection open until its next response. Closing one can
+    /// cross a request, which its client may be unable to repeat.
+    pub fn keep_idle_connections(&self, keeps: bool) {
+        self.workers.keep_idle_connections(keeps);
+    }
+
     /// Shuts down gracefully: serves the listen backlogs, closes the listeners and idle
     /// connections, and gives requests, streams and tunnels `grace` to finish. Returns the number
     /// of connections still open.

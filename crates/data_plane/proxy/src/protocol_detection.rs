@@ -107,7 +107,7 @@ pub(crate) async fn peek_first_byte(
         }
         Poll::Pending => {
             socket.release_buffers();
-            if worker.is_draining() && !is_draining {
+            if worker.workers.closes_idle_connections() && !is_draining {
                 is_draining = true;
                 timer.set(Some(worker.clock.now() + DRAIN_FIRST_BYTE_TIMEOUT));
             }

@@ -40,6 +40,7 @@ pub(crate) struct WorkerPool {
     pub(crate) overload: OverloadState,
     pub(crate) outages: Outages,
     is_draining: AtomicBool,
+    keeps_idle_connections: AtomicBool,
     handles: Vec<Handle>,
     /// Each worker sets its own when it starts.
     pub(crate) runtimes: Vec<std::sync::OnceLock<tokio::runtime::RuntimeMetrics>>,
@@ -80,6 +81,7 @@ impl WorkerPool {
             overload: OverloadState::default(),
             outages: Outages::default(),
             is_draining: AtomicBool::new(false),
+            keeps_idle_connections: AtomicBool::new(false),
             handles,
             runtimes: vec![Default::default(); count.get()],
         });
@@ -119,6 +121,16 @@ impl WorkerPool {
     /// Returns `true` if connections must close after their current request.
     pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Acquire)
+    }
+
+    /// Returns `true` if a connection without a request must close soon.
+    pub(crate) fn closes_idle_connections(&self) -> bool {
+        self.is_draining() && !self.keeps_idle_connections.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn keep_idle_connections(&self, keeps: bool) {
+        self.keeps_idle_connections.store(keeps, Ordering::Release);
+        self.broadcast(|_| WorkerCommand::Drain);
     }
 
     /// Makes connections close after their current request.

@@ -69,8 +69,22 @@ impl UpgradableServer for ProxyServer {
             .filter(is_udp)
             .for_each(|it| self.data_plane.close_entry_point(&it.name));
         let reclaim_http3 = self.data_plane.hand_over_http3();
+        let idle_timeouts = self.entry_points.values().map(|it| it.http.idle_timeout);
+        let idle_timeouts = idle_timeouts.map(|it| it.unwrap_or(RETIRE_TIMEOUT_MAX));
+        let provider_time = idle_timeouts.fold(PROVIDER_TIME_MIN, Duration::max);
+        let mut stop = phase.clone();
+        self.data_plane.keep_idle_connections(true);
         let drained = async {
-            let left = self.data_plane.drain(RETIRE_TIMEOUT).await;
+            // The last request of an idle connection needs the current routes and guards.
+            let left = tokio::select! {
+                biased;
+                left = self.data_plane.drain(provider_time.min(RETIRE_TIMEOUT_MAX)) => left,
+                () = async { drop(stop.wait_for(|phase| *phase != RetirementPhase::Draining).await) } => {
+                    self.data_plane.keep_idle_connections(false);
+                    self.data_plane.drain(PROVIDER_TIME_MIN).await
+                }
+            };
+            self.data_plane.keep_idle_connections(false);
             // Long downloads and WebSockets do not need providers.
             self.control_plane.shutdown().await;
             deliveries.await;
@@ -92,6 +106,6 @@ impl UpgradableServer for ProxyServer {
     }
 }
 
-/// How long providers and DNS keep running for in-flight requests after a binary upgrade.
-const RETIRE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long providers and DNS keep running at least, for in-flight requests after a binary upgrade.
+const PROVIDER_TIME_MIN: Duration = Duration::from_secs(10);
 const RETIRE_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);

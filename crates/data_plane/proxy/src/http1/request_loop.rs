@@ -45,9 +45,9 @@ const DISCARD_BYTES_MAX: u64 = 256 * 1024;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum idle time while discarding.
 const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an idle connection stays open after a drain starts, because its next request may
-/// already be in the kernel.
-const DRAIN_IDLE_WAIT: Duration = Duration::from_millis(100);
+/// How long an idle connection stays open after a drain starts, because its next request may be on
+/// its way. With the clock's delay, it is less than a second.
+const DRAIN_IDLE_WAIT: Duration = Duration::from_millis(900);
 /// While memory is short, a larger head must arrive without a pause.
 const SMALL_HEAD_BYTES_MAX: usize = 32 << 10;
 
@@ -321,7 +321,7 @@ impl Session {
                     Poll::Ready(_) => return Poll::Ready(HeadOutcome::Closed),
                     Poll::Pending => {}
                 }
-                if socket.read_buffer.is_empty() && self.worker.is_draining() {
+                if socket.read_buffer.is_empty() && self.worker.workers.closes_idle_connections() {
                     if !is_draining {
                         is_draining = true;
                         client.timer.set(deadline_after(&self.worker, Some(DRAIN_IDLE_WAIT)));

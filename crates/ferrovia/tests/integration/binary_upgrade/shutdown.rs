@@ -36,6 +36,25 @@ fn start_generations(site: &Site, grace: &str) -> (ProxyProcess, [TcpStream; 2])
     (proxy, requests)
 }
 
+#[test]
+fn idle_connection_outlasts_an_upgrade_but_not_a_stop() {
+    let site = Site::prepare();
+    site.configure("web: {", "web: {transport: {lifeCycle: {graceTimeOut: 1h}}, ");
+    let mut proxy = site.start();
+    let [mut used, _unused] = [(); 2].map(|()| {
+        let mut client = RawClientConnection::connect(site.web).expect("a connection");
+        assert_eq!(client.get("a", "/").expect("a response").status, 200);
+        client
+    });
+    // The second upgrade lets time pass.
+    upgrade(&proxy);
+    upgrade(&proxy);
+    assert_eq!(used.get("a", "/").expect("a response").status, 200);
+    assert!(used.get("a", "/").is_err(), "it closes after that response");
+    proxy.signal("TERM").expect("a signal");
+    eventually_within("the first process exits", TIMEOUT, || proxy.check_running().is_err());
+}
+
 fn check_requests_finish(stop: impl FnOnce(&ProxyProcess)) {
     let site = Site::prepare();
     let (mut proxy, requests) = start_generations(&site, "1h");
