@@ -50,6 +50,8 @@ pub struct LoadBalancer {
     pub denies_accel_redirect: bool,
     /// The key of the `hash` strategy.
     pub hash_key: Option<HashKey>,
+    /// The static options that it was built with.
+    pub(crate) defaults: crate::compile::BalancerDefaults,
     pub transport: Arc<HttpServersTransport>,
 }
 

@@ -32,6 +32,7 @@ pub(crate) fn compile_in_zone(
         default_tcp_transport: &TcpServersTransport::default(),
         strict_tls_options: false,
         node_zone,
+        balancer_defaults: Default::default(),
         default_rule_syntax: RuleSyntax::V3,
         declarations: Default::default(),
         fails_closed: &|_, _| false,

@@ -139,14 +139,14 @@ pub struct ServersLoadBalancer {
     #[serde(skip_serializing_if = "is_zero")]
     pub connect_retries: u32,
     /// Time for which requests wait if the service has been answering and loses its last server, as
-    /// in a restart. It counts from the start of the outage. 0 holds no request. Default: 10s. Not in
-    /// Traefik. Example: `30s`.
+    /// in a restart. It counts from the start of the outage. 0 holds no request. Default: that of
+    /// `core.holdTimeout`. Not in Traefik. Example: `30s`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_timeout: Option<Duration>,
-    /// Keeps the share of a server that fails or stalls far more often than its peers. Default:
-    /// false. Not in Traefik.
-    #[serde(skip_serializing_if = "is_false")]
-    pub disable_avoidance: bool,
+    /// Keeps the share of a server that fails or stalls far more often than its peers. Default: that
+    /// of `core.disableAvoidance`. Not in Traefik.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disable_avoidance: Option<bool>,
     /// Settings for `fastcgi://` servers, such as PHP-FPM. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fastcgi: Option<FastCgi>,
@@ -184,7 +184,7 @@ impl Default for ServersLoadBalancer {
             max_queue_length: 0,
             connect_retries: 0,
             hold_timeout: None,
-            disable_avoidance: false,
+            disable_avoidance: None,
             slow_start: Duration::default(),
             queue_timeout: Duration::default(),
             fastcgi: None,

@@ -386,6 +386,14 @@ section! {
         /// Default: none. Example: `eu-west-1a`. Not in Traefik.
         #[serde(skip_serializing_if = "String::is_empty")]
         pub zone: String,
+        /// `holdTimeout` of the HTTP load balancers that set none. Default: 10s. Example: `30s`. Not
+        /// in Traefik.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub hold_timeout: Option<Duration>,
+        /// `disableAvoidance` of the HTTP load balancers that set none. Default: false. Not in
+        /// Traefik.
+        #[serde(skip_serializing_if = "crate::dynamic::is_false")]
+        pub disable_avoidance: bool,
     }
 }
 

@@ -12,7 +12,7 @@ use config::static_config::{
     EncodedCharacters, EntryPoint, EntryPointObservability, EntryPointTls, StaticConfiguration,
 };
 use routing::DeniedEncodedPathCharacters;
-use routing::compile::{CompileInput, EntryPointInput};
+use routing::compile::{BalancerDefaults, CompileInput, EntryPointInput};
 use rule_language::{ConnectionRule, Rule, RuleSyntax};
 
 use crate::BuiltInServices;
@@ -113,6 +113,10 @@ impl<'a> StaticInputs<'a> {
             default_tcp_transport: &self.default_tcp_transport,
             strict_tls_options: core.is_some_and(|core| core.strict_tls_options),
             node_zone: core.map_or("", |core| core.zone.as_str()),
+            balancer_defaults: BalancerDefaults {
+                hold_timeout: core.and_then(|core| core.hold_timeout),
+                disable_avoidance: core.is_some_and(|core| core.disable_avoidance),
+            },
             default_rule_syntax: self.rule_syntax(""),
             declarations: self.static_configuration.plugin_declarations(),
             fails_closed: &|_, _| false,

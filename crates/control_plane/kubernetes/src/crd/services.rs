@@ -43,6 +43,8 @@ struct Reference {
     node_port_lb: bool,
     health_check: Option<ServerHealthCheck>,
     passive_health_check: Option<PassiveServerHealthCheck>,
+    hold_timeout: Option<config::Duration>,
+    disable_avoidance: Option<bool>,
 }
 
 /// How to name the service generated for a reference.
@@ -233,7 +235,7 @@ impl CrdTranslation<'_> {
             "" => String::new(),
             name => self.resolve_name(node, Kind::ServersTransport, ("", name), namespace)?,
         };
-        let usual = ServersLoadBalancer::default();
+        let usual = self.view.balancer_options(namespace, &target.name).to_load_balancer();
         let load_balancer = ServersLoadBalancer {
             servers: servers.collect(),
             sticky: reference.sticky,
@@ -244,15 +246,11 @@ impl CrdTranslation<'_> {
             },
             health_check: reference.health_check,
             passive_health_check: reference.passive_health_check,
-            close_connections_when_down: false,
+            hold_timeout: reference.hold_timeout.or(usual.hold_timeout),
+            disable_avoidance: reference.disable_avoidance.or(usual.disable_avoidance),
             pass_host_header: reference.pass_host_header.or(usual.pass_host_header),
             response_forwarding: reference.response_forwarding.or(usual.response_forwarding),
             servers_transport,
-            slow_start: usual.slow_start,
-            queue_timeout: usual.queue_timeout,
-            fastcgi: None,
-            uwsgi: None,
-            accel_redirect: Vec::new(),
             ..ServersLoadBalancer::default()
         };
         Ok(Service {

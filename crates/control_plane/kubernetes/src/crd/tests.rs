@@ -129,6 +129,26 @@ fn endpoint_zones_reach_the_configuration_only_for_annotated_services() {
     }
 }
 
+#[test]
+fn holding_and_avoidance_follow_the_reference_and_then_the_services_annotations() {
+    let check = |annotation: &str, fields: Value, expected: Value, warning_count| {
+        let [mut service, slice] = service("app", &[1]);
+        for (key, value) in [("hold-timeout", annotation), ("disable-avoidance", "true")] {
+            service.annotations.insert(format!("ferrovia/{key}"), value.to_owned());
+        }
+        let mut reference = json!({"name": "app", "port": 80});
+        merge(&mut reference, fields);
+        let outcome = translate(&Settings::default(), [service, slice, route(json!([reference]))]);
+        let services = outcome.at("/http/services").as_object().expect("services");
+        let balancer = &services.values().next().expect("a service")["loadBalancer"];
+        let found = json!([balancer["holdTimeout"], balancer["disableAvoidance"]]);
+        assert_eq!((found, outcome.messages.len()), (expected, warning_count), "{outcome:?}");
+    };
+    check("30s", json!({}), json!(["30s", true]), 0);
+    check("30s", json!({"holdTimeout": 5, "disableAvoidance": false}), json!(["5s", false]), 0);
+    check("soon", json!({}), json!([null, true]), 1);
+}
+
 fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {

@@ -10,8 +10,8 @@ use super::backend_tls::{self, ServerTls};
 use super::reference_grants::{ReferenceTarget, is_granted};
 use super::spec::Reference;
 use crate::object_store::{
-    ClusterView, Kind, Object, ResolveOptions, ServicePort, ServicePortRef, ServiceResolveError,
-    TrafficKind, UpstreamAddress, object_id,
+    BalancerOptions, ClusterView, Kind, Object, ResolveOptions, ServicePort, ServicePortRef,
+    ServiceResolveError, TrafficKind, UpstreamAddress, object_id,
 };
 use crate::reference_policy::{Destination, ReferencePolicy};
 
@@ -29,6 +29,7 @@ pub(super) struct BackendServers {
     pub(super) scheme: &'static str,
     pub(super) addresses: Vec<UpstreamAddress>,
     pub(super) tls: Option<ServerTls>,
+    pub(super) options: BalancerOptions,
 }
 
 /// An unresolved reference: a reason for the `ResolvedRefs` condition, and a message.
@@ -114,7 +115,8 @@ pub(super) fn resolve(
             return refuse("UnsupportedProtocol", format!("Service {id}: {problem}"));
         }
     };
-    Ok(Backend::Servers(BackendServers { scheme, addresses: found.servers, tls }))
+    let options = view.balancer_options(namespace, &to.name);
+    Ok(Backend::Servers(BackendServers { scheme, addresses: found.servers, tls, options }))
 }
 
 /// Identifies a Service port by name where possible, because TCP and UDP may share a port number.

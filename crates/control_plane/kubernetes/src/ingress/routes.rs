@@ -342,7 +342,7 @@ impl IngressRouterBuilder<'_> {
             sticky: annotations.sticky,
             pass_host_header: Some(annotations.pass_host_header.unwrap_or(true)),
             servers_transport: annotations.servers_transport,
-            ..ServersLoadBalancer::default()
+            ..self.view.balancer_options(namespace, &backend.name).to_load_balancer()
         };
         let service = Service {
             middlewares: annotations.middlewares,

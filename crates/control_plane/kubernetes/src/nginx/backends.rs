@@ -12,8 +12,8 @@ use super::secrets::{self, SecretName};
 use super::snippet_timeouts;
 use crate::ingress::spec::ServiceBackend;
 use crate::object_store::{
-    ClusterView, Kind, Object, ResolveOptions, ResolvedPort, ServicePortRef, ServiceResolveError,
-    TrafficKind, load_certificate,
+    BalancerOptions, ClusterView, Kind, Object, ResolveOptions, ResolvedPort, ServicePortRef,
+    ServiceResolveError, TrafficKind, load_certificate,
 };
 
 /// The servers of a path, and the error if its Service could not be resolved.
@@ -23,6 +23,7 @@ pub(super) struct BackendEndpoints {
     pub(super) error: Option<String>,
     /// Whether the number, name or `appProtocol` of the Service port indicates HTTPS.
     pub(super) is_tls_port: bool,
+    pub(super) options: BalancerOptions,
 }
 
 /// Resolves a backend to its servers. If it has none, uses the `default-backend` annotation.
@@ -56,14 +57,20 @@ pub(super) fn resolve_own(
         &backend.port(),
         by_cluster_ip,
     );
+    let options = view.balancer_options(&ingress.namespace, &backend.name);
     match found {
         Ok(found) if !found.servers.is_empty() => {
             let is_tls_port = found.port.implies_https()
                 || found.port.port == 8443
                 || found.port.app_protocol.is_some_and(|it| it.eq_ignore_ascii_case("https"));
-            BackendEndpoints { servers: found.servers, error: None, is_tls_port }
+            BackendEndpoints { servers: found.servers, error: None, is_tls_port, options }
         }
-        found => BackendEndpoints { servers: Vec::new(), error: found.err(), is_tls_port: false },
+        found => BackendEndpoints {
+            servers: Vec::new(),
+            error: found.err(),
+            is_tls_port: false,
+            options,
+        },
     }
 }
 
@@ -134,6 +141,7 @@ pub(super) fn build_service(
     scheme: &str,
     path: &str,
     servers: Vec<crate::object_store::UpstreamAddress>,
+    options: BalancerOptions,
     transport: String,
     guard: String,
 ) -> Service {
@@ -145,7 +153,7 @@ pub(super) fn build_service(
         sticky: affinity_cookie(ingress, path, ""),
         strategy: strategy.into(),
         servers_transport: transport,
-        ..ServersLoadBalancer::default()
+        ..options.to_load_balancer()
     };
     let middlewares = if guard.is_empty() { Vec::new() } else { vec![guard] };
     Service { middlewares, load_balancer: Some(balancer), ..Service::default() }

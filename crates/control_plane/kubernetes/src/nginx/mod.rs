@@ -373,8 +373,15 @@ impl NginxTranslator<'_> {
             &place,
         );
         let scheme = backends::tls_scheme(object);
-        let service =
-            backends::build_service(object, scheme, "/", found.servers, transport_name, guard);
+        let service = backends::build_service(
+            object,
+            scheme,
+            "/",
+            found.servers,
+            found.options,
+            transport_name,
+            guard,
+        );
         output.add_service(name.clone(), service, &place);
         for (is_tls, steps) in [false, true].into_iter().zip(steps) {
             let Some((name, mut router)) = self.default_router(is_tls) else { continue };

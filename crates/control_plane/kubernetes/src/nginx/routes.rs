@@ -249,6 +249,7 @@ impl HostRouterBuilder<'_> {
             suffix: "",
             scheme: if found.is_tls_port { scheme } else { backends::backend_scheme(ingress) },
             servers: &found.servers,
+            options: found.options,
             transport: &transport,
             middleware: &guard,
         };

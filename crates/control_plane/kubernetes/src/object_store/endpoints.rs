@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-use config::Diagnostic;
 use config::dynamic::{Server, TcpServer, UdpServer};
 
 use super::service::Endpoint;
@@ -210,18 +209,6 @@ impl<'a> ClusterView<'a> {
         servers
     }
 
-    /// Returns `true` if a Service opts in to zones. Most EndpointSlices have them regardless.
-    fn is_zone_aware(&self, namespace: &str, name: &str) -> bool {
-        let Some(service) = self.get(Kind::Service, namespace, name) else { return false };
-        let Some(value) = service.annotation(ZONE_AWARE_ANNOTATION) else { return false };
-        value.trim().to_ascii_lowercase().parse::<bool>().unwrap_or_else(|_| {
-            let message = format!("{ZONE_AWARE_ANNOTATION}: {value:?} is neither true nor false");
-            let location = service.location(ZONE_AWARE_ANNOTATION);
-            self.warn(Diagnostic::warning("invalid-value", message).with_location(Some(location)));
-            false
-        })
-    }
-
     fn node_addresses(
         &self,
         id: &str,
@@ -275,5 +262,3 @@ fn upstream_address(host: &str, port: u16) -> UpstreamAddress {
         zone: String::new(),
     }
 }
-
-const ZONE_AWARE_ANNOTATION: &str = "ferrovia/zone-aware";

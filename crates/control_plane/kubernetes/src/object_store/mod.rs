@@ -7,6 +7,7 @@ mod name_collisions;
 mod object;
 mod secrets;
 mod service;
+mod service_annotations;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -28,6 +29,7 @@ pub(crate) use self::secrets::{
     find_secret, load_certificate, read_ca, read_crl, read_pem, read_value, resolve_secret_refs,
 };
 pub(crate) use self::service::{EndpointSlice, Service, ServicePort, ServicePortRef};
+pub(crate) use self::service_annotations::BalancerOptions;
 use crate::shortages::Shortages;
 
 /// All objects of the kinds that a provider watches.

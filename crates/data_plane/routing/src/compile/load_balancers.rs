@@ -22,6 +22,13 @@ use crate::{
 
 const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The options of `core` that apply to a load balancer without its own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BalancerDefaults {
+    pub hold_timeout: Option<config::Duration>,
+    pub disable_avoidance: bool,
+}
+
 impl<'a> ServiceBuilder<'a> {
     pub(super) fn resolve_transport(
         &mut self,
@@ -108,8 +115,11 @@ impl<'a> ServiceBuilder<'a> {
                 servers.push(server);
             }
         }
-        let (pool_settings, hash_key) = (pool_settings(settings)?, compile_hash_key(settings)?);
+        let defaults = self.input.balancer_defaults;
+        let (pool_settings, hash_key) =
+            (pool_settings(settings, defaults)?, compile_hash_key(settings)?);
         Ok(LoadBalancer {
+            defaults,
             denies_accel_redirect: settings.accel_redirect.is_empty()
                 && servers.iter().any(|server| server.scheme.is_cgi_gateway()),
             pool: server_pool::build(
@@ -166,6 +176,7 @@ impl<'a> ServiceBuilder<'a> {
             pass_host_header: true,
             denies_accel_redirect: false,
             hash_key: None,
+            defaults: self.input.balancer_defaults,
             transport,
         };
         let kind = ServiceKind::LoadBalancer(balancer);
@@ -210,7 +221,10 @@ pub(super) fn parse_strategy(
     })
 }
 
-fn pool_settings(settings: &ServersLoadBalancer) -> Result<PoolSettings<'_>, CompileError> {
+fn pool_settings(
+    settings: &ServersLoadBalancer,
+    defaults: BalancerDefaults,
+) -> Result<PoolSettings<'_>, CompileError> {
     let require = |is_valid: bool, key: &str, rule: &str| match is_valid {
         true => Ok(()),
         false => Err(option_error(key, rule)),
@@ -254,8 +268,11 @@ fn pool_settings(settings: &ServersLoadBalancer) -> Result<PoolSettings<'_>, Com
         queue_timeout: settings.queue_timeout.as_std(),
         queue_length_max: settings.max_queue_length,
         connect_retries: settings.connect_retries,
-        allows_avoidance: !settings.disable_avoidance,
-        hold_timeout: settings.hold_timeout.map_or(HOLD_TIMEOUT, config::Duration::as_std),
+        allows_avoidance: !settings.disable_avoidance.unwrap_or(defaults.disable_avoidance),
+        hold_timeout: settings
+            .hold_timeout
+            .or(defaults.hold_timeout)
+            .map_or(HOLD_TIMEOUT, config::Duration::as_std),
         passive_check: settings.passive_health_check.as_ref(),
         outlier_detection: settings.outlier_detection.as_ref(),
         retry_budget: settings.retry_budget.as_ref(),

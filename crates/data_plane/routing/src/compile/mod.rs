@@ -57,6 +57,7 @@ pub use self::composite_services::reports_health;
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
 pub use self::layer4::default_tcp_priority;
+pub use self::load_balancers::BalancerDefaults;
 pub use self::protection::{MergedObjects, provider_kind};
 pub use self::route_settings::has_generated_name;
 pub use self::runtime_status::{
@@ -90,6 +91,7 @@ pub struct CompileInput<'a> {
     pub strict_tls_options: bool,
     /// This node's `core.zone`, or empty.
     pub node_zone: &'a str,
+    pub balancer_defaults: BalancerDefaults,
     /// The default rule syntax.
     pub default_rule_syntax: crate::rule::RuleSyntax,
     /// The plugin declarations.

@@ -66,7 +66,8 @@ pub(super) struct RouterCache {
 
 /// The static settings that routes contain: entry points, provider precedence, rule syntax and
 /// the zone.
-type StaticInputs = (Vec<EntryPointInput>, Vec<String>, RuleSyntax, String);
+type StaticInputs =
+    (Vec<EntryPointInput>, Vec<String>, RuleSyntax, String, super::BalancerDefaults);
 
 impl<'a> RouterPlan<'a> {
     /// Lists the routers in `runtime`, and selects those whose settings or TLS options require it.
@@ -230,6 +231,7 @@ fn static_inputs(input: &CompileInput<'_>) -> StaticInputs {
         input.provider_precedence.to_vec(),
         input.default_rule_syntax,
         input.node_zone.to_owned(),
+        input.balancer_defaults,
     )
 }
 

@@ -369,7 +369,11 @@ impl<'a> ServiceBuilder<'a> {
     ) -> Option<CachedService> {
         let cached = self.previous_cache.get(name)?;
         let balancer = cached.service.load_balancer();
-        if balancer.is_some_and(|balancer| !balancer.pool.is_valid_in_zone(self.input.node_zone)) {
+        let has_other_static_options = balancer.is_some_and(|balancer| {
+            balancer.defaults != self.input.balancer_defaults
+                || !balancer.pool.is_valid_in_zone(self.input.node_zone)
+        });
+        if has_other_static_options {
             return None;
         }
         (is_same(&cached.settings, settings) && *cached.dependency_ids == *dependency_ids)

@@ -155,3 +155,25 @@ fn server_without_a_host_is_on_the_local_machine_and_passes_its_check() {
     a.await_request("/health");
     assert_eq!(answers(&proxy, "GET /", 1), "a");
 }
+
+#[test]
+fn static_default_for_avoidance_follows_a_reload_and_yields_to_the_load_balancer() {
+    for (own, keeps_share) in [(json!({}), true), (json!({"disableAvoidance": false}), false)] {
+        let [a, b] = ["a", "b"].map(Host::start);
+        let proxy = start(&routes("http", own, &[(&a, json!({})), (&b, json!({}))]));
+        proxy.reload_with(json!({"core": {"disableAvoidance": true}}));
+        answers(&proxy, "GET /fail-b", 20);
+        assert_eq!(b.count("/fail-b") == 10, keeps_share);
+    }
+}
+
+#[test]
+fn static_hold_timeout_of_zero_holds_nothing() {
+    let a = Host::start("a");
+    let proxy = start(&routes("http", json!({}), &[(&a, json!({}))]));
+    proxy.reload_with(json!({"core": {"holdTimeout": 0}}));
+    assert_eq!(answers(&proxy, "GET /", 1), "a");
+    a.stop();
+    assert_eq!(answers(&proxy, "GET /", 1), "502");
+    assert!(!proxy.log().contains("holding its requests"), "{}", proxy.log());
+}

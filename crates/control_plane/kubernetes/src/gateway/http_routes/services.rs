@@ -135,7 +135,7 @@ impl HttpRouteBuilder<'_> {
     ) -> Service {
         let servers = to.addresses.iter().map(|address| address.to_http_server(to.scheme));
         let mut balancer =
-            ServersLoadBalancer { servers: servers.collect(), ..ServersLoadBalancer::default() };
+            ServersLoadBalancer { servers: servers.collect(), ..to.options.to_load_balancer() };
         balancer.sticky.clone_from(&self.sticky);
         if to.tls.is_some() || !timeout.is_zero() {
             let mut transport = self.translator.default_transport.clone();

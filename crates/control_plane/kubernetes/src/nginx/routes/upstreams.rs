@@ -7,7 +7,7 @@ use crate::nginx::backends::{self, CANARY_COOKIE_SUFFIX, affinity_cookie};
 use crate::nginx::hosts::{Host, Location};
 use crate::nginx::location_rules::CanarySettings;
 use crate::nginx::names::unique_name;
-use crate::object_store::UpstreamAddress;
+use crate::object_store::{BalancerOptions, UpstreamAddress};
 
 /// The inputs for building the services of a path with one scheme.
 #[derive(Clone, Copy)]
@@ -18,6 +18,7 @@ pub(super) struct UpstreamPlan<'a> {
     pub(super) suffix: &'a str,
     pub(super) scheme: &'a str,
     pub(super) servers: &'a [UpstreamAddress],
+    pub(super) options: BalancerOptions,
     pub(super) transport: &'a str,
     /// The name of the middleware for all requests to the services.
     pub(super) middleware: &'a str,
@@ -42,7 +43,15 @@ impl HostRouterBuilder<'_> {
         let path = cookie_path(context.location, self.host);
         let balancer = |servers| {
             let (transport, guard) = (plan.transport.to_owned(), plan.middleware.to_owned());
-            backends::build_service(ingress, plan.scheme, path, servers, transport, guard)
+            backends::build_service(
+                ingress,
+                plan.scheme,
+                path,
+                servers,
+                plan.options,
+                transport,
+                guard,
+            )
         };
         let primary_service = match plan.suffix {
             "" => plan.service.to_owned(),

@@ -141,6 +141,7 @@ impl Setup {
             default_tcp_transport: &Default::default(),
             strict_tls_options: false,
             node_zone: "",
+            balancer_defaults: Default::default(),
             default_rule_syntax: RuleSyntax::V3,
             declarations: Default::default(),
             fails_closed: &|_, _| false,
