@@ -64,8 +64,6 @@ pub struct CacheTraits {
 pub struct FetchLog {
     pub dependencies: Vec<Dependency>,
     pub responses: Vec<Rc<OriginResponse>>,
-    /// Whether a cache would replace an error with a stale response.
-    has_stale_fallback: bool,
     /// The request headers before the opaque stage that ran last.
     earlier_headers: Option<HeaderList>,
 }
@@ -160,15 +158,6 @@ impl CacheNotes {
             dependency_count: log.dependencies.len(),
             response_count: log.responses.len(),
         }
-    }
-
-    /// Records that a cache which has begun its fetch would replace an error with a stale response.
-    pub fn offer_stale_fallback(&mut self) {
-        self.fetch_log.get_or_insert_default().has_stale_fallback = true;
-    }
-
-    pub fn has_stale_fallback(&self) -> bool {
-        self.fetch_log.as_ref().is_some_and(|log| log.has_stale_fallback)
     }
 
     /// Returns the dependencies and responses that follow a position.

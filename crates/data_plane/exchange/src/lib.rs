@@ -91,7 +91,7 @@ pub use self::header_edits::EditedHeaders;
 pub use self::ip_ranges::IpRanges;
 pub use self::middleware::{
     AsyncMiddleware, CapacityLimitedService, HandoverState, LocalFuture, Middleware,
-    MiddlewareFlow, MiddlewarePhases, ReplicatedState, ResponseCache,
+    MiddlewareFlow, MiddlewarePhases, Recovery, ReplicatedState, ResponseCache,
     ResponseWithBackgroundRequest, Stage, StageState, TrustedPageService, ready,
 };
 pub use self::middleware_factory::{

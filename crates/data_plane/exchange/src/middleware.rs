@@ -78,6 +78,15 @@ impl From<Result<(), Response>> for MiddlewareFlow {
     }
 }
 
+/// What a response phase does about a request that has found no server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recovery {
+    /// It sends the request through the later stages again.
+    Retry,
+    /// It has the response that the client has asked for. An error page is not that.
+    Respond,
+}
+
 /// The phases in which a stage runs. The exchange loop skips the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MiddlewarePhases {
@@ -117,6 +126,11 @@ pub trait Middleware: Send + Sync {
         None
     }
 
+    /// Called after a request that has passed this stage was held for a restarting service.
+    fn exclude_held_time(&self, time: Duration, state: &mut StageState) {
+        let _ = (time, state);
+    }
+
     /// Returns `true` if the request phase would respond to this request with a redirect.
     fn redirects(&self, request: &Request, is_tls: bool) -> bool {
         let _ = (request, is_tls);
@@ -153,6 +167,13 @@ pub trait AsyncMiddleware: Send + Sync {
     /// stage must then change no more than the request's script, and need no response phase.
     fn is_reentrant(&self) -> bool {
         false
+    }
+
+    /// Predicts what the response phase would do about the exchange's failure. The request is held
+    /// only if no stage can do better.
+    fn recovery(&self, exchange: &Exchange, state: &StageState) -> Option<Recovery> {
+        let _ = (exchange, state);
+        None
     }
 
     /// Removes the credentials that this middleware looks for from the logged target. It is called

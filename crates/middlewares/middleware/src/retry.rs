@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use exchange::{
     AsyncMiddleware, Body, Exchange, FailureSide, LocalFuture, MiddlewareFlow, Preview, ProxyError,
-    Request, Response, StageState, StatusRanges, ready,
+    Recovery, Request, Response, StageState, StatusRanges, ready,
 };
 use http::Method;
 use spool::{ReplayOutcome, buffer_for_replay};
@@ -231,6 +231,10 @@ impl AsyncMiddleware for Retry {
         let delay = self.next_backoff(attempts);
         tracing::debug!(attempt = attempts.count, after = ?delay, "retrying request");
         ready(MiddlewareFlow::Retry { delay })
+    }
+
+    fn recovery(&self, exchange: &Exchange, state: &StageState) -> Option<Recovery> {
+        self.should_retry(exchange, state.as_ref()?.downcast_ref()?).then_some(Recovery::Retry)
     }
 
     fn preview(&self, scratch: &mut Exchange) -> Preview {

@@ -3,6 +3,7 @@
 //! The middleware chain of an exchange, and the routers and services that own its stages.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::exchange::{MiddlewarePhases, Stage, StageState};
 use http::HeaderValue;
@@ -82,6 +83,15 @@ impl<'s> MiddlewareChain<'s> {
     #[inline]
     pub(super) fn needs_response(&self) -> bool {
         self.has_response_phase || !self.interceptors.is_empty()
+    }
+
+    /// Tells the stages that the request was held, which is not their upstream's latency.
+    pub(super) fn exclude_held_time(&mut self, time: Duration) {
+        for ChainStage { stage, state, .. } in &mut self.stages {
+            if let Stage::Sync { middleware, .. } = stage {
+                middleware.exclude_held_time(time, state);
+            }
+        }
     }
 
     /// Rewinds to the hop that owns stage `index`. That hop's later stages stay, with their state

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ::exchange::{Body, Exchange, FailureSide, ProxyError, Request, Response, status_text};
-use balance::CoarseInstant;
 use http::{HeaderValue, StatusCode};
 use routing::{Failover, Mirroring, PickContext, Service, ServiceKind};
 use spool::{ReplayOutcome, buffer_for_replay};
@@ -158,12 +157,10 @@ fn unavailable_response() -> (Box<Response>, ReasonCode) {
 }
 
 impl<'s> Interceptor<'s> {
-    /// Returns `true` if a fallback takes the requests that find no server.
-    pub(crate) fn covers_outage(&self, now: CoarseInstant) -> bool {
-        let Kind::Failover { failover, .. } = &self.kind else { return false };
-        let statuses = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
-        statuses.into_iter().any(|status| failover.fallback_statuses.contains(status))
-            && failover.is_fallback_up(now)
+    /// Returns the service that a response with this status would send the request to.
+    pub(crate) fn fallback(&self, status: StatusCode) -> Option<&'s Service> {
+        let Kind::Failover { failover, .. } = &self.kind else { return None };
+        failover.fallback_statuses.contains(status).then_some(&*failover.fallback)
     }
 
     /// Inspects the response. Returns the service to fail over to, if any.

@@ -9,9 +9,7 @@ use std::time::{Duration, Instant};
 
 use ::exchange::{Exchange, ProxyError, Response};
 use balance::CoarseInstant;
-use routing::{
-    LoadBalancer, Reachability, RoutingSnapshot, ServerPool, Service, ServiceKind, Ticket,
-};
+use routing::{LoadBalancer, Reachability, RoutingSnapshot, ServerPool, Service, Ticket};
 use telemetry::ReasonCode;
 use tokio::time::timeout;
 
@@ -218,6 +216,7 @@ impl ExchangeDriver<'_> {
         };
         let waited = started_at.elapsed();
         *exchange.record.queue_duration.get_or_insert_default() += waited;
+        self.chain.exclude_held_time(waited);
         // Each second takes the place of one round, so that the two waits do not add up.
         self.connect_retry_count += waited.as_secs() as u32;
         let failure = match change {
@@ -276,9 +275,7 @@ impl ExchangeDriver<'_> {
         // An `nginx` block has its own fallbacks, and Ferrovia's own requests have no client.
         let is_routed_by_client = self.origin.is_some() && self.downstream.settings.is_some();
         let may_send = !exchange.request.body.is_spent() && !exchange.delivery.may_be_processed();
-        let has_fallback = exchange.cache_notes.has_stale_fallback()
-            || self.chain.interceptors.iter().any(|it| it.covers_outage(now))
-            || self.attempts.parent.is_some_and(|it| has_other_responder(it.service, service, now));
+        let has_fallback = self.has_alternative(service, exchange);
         let snapshot = self.worker.snapshot();
         let is_wanted = snapshot.load_balancer(&outage.service).is_none_or(|current| {
             !current.pool.hold_timeout().is_zero() && current.pool.expects_server(now)
@@ -297,16 +294,4 @@ fn marked_down_at(pool: &ServerPool) -> Option<Instant> {
     });
     // `None` is the minimum, and stands for a server that is up.
     now.checked_sub(ages.min()??)
-}
-
-/// Returns `true` if anything in a subtree other than `own` can take requests.
-fn has_other_responder(subtree: &Service, own: &Service, now: CoarseInstant) -> bool {
-    match &subtree.kind {
-        _ if std::ptr::eq(subtree, own) => false,
-        ServiceKind::LoadBalancer(balancer) => {
-            balancer.pool.reachability(now) <= Reachability::Suspect
-        }
-        ServiceKind::Internal(_) | ServiceKind::Scripted(_) | ServiceKind::Nginx(_) => true,
-        kind => kind.responders().any(|child| has_other_responder(child, own, now)),
-    }
 }

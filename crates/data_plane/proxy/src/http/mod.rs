@@ -6,6 +6,7 @@
 //! upstreams.
 
 pub(crate) mod admission;
+mod alternatives;
 mod background_requests;
 pub(crate) mod bandwidth;
 mod cache_reports;

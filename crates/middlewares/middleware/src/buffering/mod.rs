@@ -5,7 +5,7 @@ mod retry_expression;
 
 use exchange::{
     AsyncMiddleware, Body, BodyError, Exchange, LocalFuture, MiddlewareFlow, Preview, ProxyError,
-    Request, Response, StageState,
+    Recovery, Request, Response, StageState,
 };
 use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Method, StatusCode};
@@ -102,12 +102,8 @@ impl Buffering {
             }
         };
         let tries = state.as_mut().and_then(|state| state.downcast_mut::<RetryState>());
-        if let (Some(retry), Some(tries)) = (&self.retry_condition, tries)
-            && tries.body.is_some()
-            && tries.attempt_count <= RETRIES_MAX
-            && retry.evaluate(&|what| {
-                evaluate_function(what, tries.attempt_count, response.status, &tries.head.method)
-            })
+        if let Some(tries) = tries
+            && self.should_retry(tries, response.status)
             && exchange.retry_budget.as_ref().is_none_or(|budget| budget.try_acquire())
         {
             tries.attempt_count += 1;
@@ -121,9 +117,23 @@ impl Buffering {
         response.body = spooled.replay();
         MiddlewareFlow::Continue
     }
+
+    fn should_retry(&self, tries: &RetryState, status: StatusCode) -> bool {
+        let Some(condition) = &self.retry_condition else { return false };
+        tries.body.is_some()
+            && tries.attempt_count <= RETRIES_MAX
+            && condition.evaluate(&|what| {
+                evaluate_function(what, tries.attempt_count, status, &tries.head.method)
+            })
+    }
 }
 
 impl AsyncMiddleware for Buffering {
+    fn recovery(&self, exchange: &Exchange, state: &StageState) -> Option<Recovery> {
+        let tries = state.as_ref()?.downcast_ref()?;
+        self.should_retry(tries, exchange.response.status).then_some(Recovery::Retry)
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

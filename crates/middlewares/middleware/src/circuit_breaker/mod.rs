@@ -238,6 +238,12 @@ impl Middleware for Circuit {
         MiddlewareFlow::Continue
     }
 
+    fn exclude_held_time(&self, time: Duration, state: &mut StageState) {
+        if let Some(began) = state.as_mut().and_then(|state| state.downcast_mut::<Instant>()) {
+            *began += time;
+        }
+    }
+
     fn on_response(&self, mut phase: ResponsePhase<'_>, state: &mut StageState) -> MiddlewareFlow {
         let began = state.as_ref().and_then(|state| state.downcast_ref::<Instant>());
         let now = Instant::now();

@@ -64,6 +64,12 @@ impl UpstreamFetch {
         }
     }
 
+    /// Returns the response that may replace an error.
+    pub(super) fn stale_response(&self, now: Instant) -> Option<&cache::CachedResponse> {
+        let cached = self.cached_response.as_deref();
+        cached.filter(|cached| cached.allows_stale_if_error(now) && !cached.body.is_broken())
+    }
+
     /// Prepares a background revalidation after the client got a stale response.
     pub(super) fn into_revalidation(
         mut self,
@@ -124,9 +130,7 @@ impl HttpCache {
         }
         let is_error = matches!(response.status.as_u16(), 500 | 502 | 503 | 504);
         if (is_error || side.is_some())
-            && let Some(cached) =
-                fetch.cached_response.as_ref().filter(|cached| cached.allows_stale_if_error(now))
-            && !cached.body.is_broken()
+            && let Some(cached) = fetch.stale_response(now)
         {
             cached.record_revalidation_failure(now);
             let stale = self.serve_cached(cached, &fetch.saved.info(&self.owner), now);

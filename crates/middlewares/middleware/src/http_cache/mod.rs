@@ -33,8 +33,8 @@ use std::time::{Duration, Instant};
 use cache::{CacheOutcome, CachePolicy, CacheStore, RequestDirectives, ReuseDecision};
 use exchange::{
     AsyncMiddleware, Dependency, Exchange, InputEffect, LocalFuture, MiddlewareFlow, Preview,
-    Response, ResponseCache, ResponseWithBackgroundRequest, StageState, StatusRanges, ready,
-    status_text,
+    Recovery, Response, ResponseCache, ResponseWithBackgroundRequest, StageState, StatusRanges,
+    ready, status_text,
 };
 use http::header::{HeaderName, HeaderValue};
 use http::{Method, StatusCode};
@@ -312,9 +312,6 @@ impl HttpCache {
             fetch.is_shared = is_shared;
             fetch.earlier_guard_count = exchange.guard_count;
             fetch.log_start = exchange.cache_notes.begin_fetch();
-            if cached.as_ref().is_some_and(|cached| cached.allows_stale_if_error(now)) {
-                exchange.cache_notes.offer_stale_fallback();
-            }
             fetch.prepare_request(cached, &mut exchange.request);
             *state = Some(Box::new(RequestState::Question(Box::new(fetch))));
             return MiddlewareFlow::Continue;
@@ -383,6 +380,16 @@ impl ResponseCache for HttpCache {
 impl AsyncMiddleware for HttpCache {
     fn as_cache(&self) -> Option<&dyn ResponseCache> {
         Some(self)
+    }
+
+    fn recovery(&self, exchange: &Exchange, state: &StageState) -> Option<Recovery> {
+        match state.as_ref()?.downcast_ref()? {
+            RequestState::Question(fetch) => {
+                fetch.stale_response(now(exchange)).map(|_| Recovery::Respond)
+            }
+            RequestState::Stripped { inner, .. } => self.recovery(exchange, inner),
+            RequestState::Unsafe(_) => None,
+        }
     }
 
     fn on_request<'a>(
