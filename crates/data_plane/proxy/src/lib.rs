@@ -54,7 +54,9 @@
 //! - Forwarding: `upstream/forward.rs`, then `upstream/non_multiplexed/send.rs` or
 //!   `upstream/http2/send.rs`
 //! - When a request is sent twice: `upstream/resend.rs`
-//! - Holding requests while a service restarts: `holding/`, `http/hold.rs`
+//! - Holding requests while a service restarts: `holding/`, `http/hold.rs`; what has its turn
+//!   first: `http/alternatives.rs`
+//! - Probing a server: `upstream/recovery_probes.rs`, `upstream/application_probe.rs`
 //! - Idle connections: `upstream/pool.rs`, `upstream/idle_expiry.rs`, `upstream/idle_list.rs`
 //! - Pinned connections (NTLM): `upstream/ntlm_pinning.rs`
 //! - Closing connections to a server that is down: `upstream/server_watch.rs`;

@@ -424,6 +424,12 @@ impl Endpoint {
         counts
     }
 
+    /// Returns `true` if a pool has a connection that no client uses. The server may have closed it.
+    pub fn has_idle_connection(&self, now: CoarseInstant) -> bool {
+        let counts = self.usage.counts(now);
+        self.open_connections.value() > counts.requests + counts.connections
+    }
+
     #[inline]
     pub(crate) fn record_sticky_client(&self, client_ip: &[u8], now: CoarseInstant) {
         self.usage.record_sticky_client(client_ip, !self.is_admin_enabled(), now);

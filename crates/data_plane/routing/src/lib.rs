@@ -64,8 +64,8 @@ pub use self::index::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
 pub use self::last_failure::{LastFailure, ServerLastFailures};
 pub use self::pool::{
     Ejection, MemberStatus, PassiveHealthCheck, Pick, PickContext, PickPreview, PickReason,
-    QueueError, Reachability, ReportedWait, RetryBudget, ServerPool, SessionRole, TrialRequest,
-    WaitCheck,
+    QueueError, Reachability, ReportedWait, RetryBudget, ServerPool, SessionRole, TrackRecord,
+    TrialRequest, WaitCheck,
 };
 pub use self::recent_outcomes::{FailureStage, RecentOutcomes, RequestTrend};
 pub use self::redis::{RedisConnections, RedisSettings};

@@ -10,7 +10,7 @@ mod middlewares;
 mod pools;
 mod stick_tables;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime};
 
 use balance::CoarseInstant;
@@ -33,6 +33,10 @@ pub fn export(state: &ControlPlaneState, cluster: &Cluster, traffic: &TrafficArc
     handover.insert_section(ADDRESSES_SECTION, &addresses::export(state));
     handover.insert_section(RECORDS_SECTION, &cluster.handover_records());
     handover.insert_section(HEALTH_SECTION, &health::export(&pools, now));
+    // An empty service would be held anew, however long it has been so.
+    let worked = pools.iter().filter(|it| it.balancer.track_record().has_worked());
+    let worked = worked.filter(|it| !it.balancer.is_vacant()).map(|it| &it.name);
+    handover.insert_section(WORKED_SECTION, &Vec::from_iter(worked));
     handover.insert_section(STICK_TABLES_SECTION, &stick_tables::export(&pools, now));
     handover.insert_section(MIDDLEWARES_SECTION, &middlewares::export(state));
     let findings = recorders(&state.runtime).into_iter().map(|(name, it)| (name, it.snapshot()));
@@ -55,6 +59,10 @@ pub fn import(
         (pools::collect(&state.runtime), CoarseInstant::from_instant(Instant::now()));
     if let Some(section) = handover.section(HEALTH_SECTION) {
         state.health_import.run(|| health::import(&section, &pools, now));
+    }
+    let worked: BTreeSet<String> = handover.section(WORKED_SECTION).unwrap_or_default();
+    for pool in pools.iter().filter(|pool| worked.contains(&pool.name)) {
+        pool.balancer.track_record().replace_has_worked(true);
     }
     if let Some(section) = handover.section(STICK_TABLES_SECTION) {
         stick_tables::import(&section, &pools, now);
@@ -97,6 +105,8 @@ const ADDRESSES_SECTION: &str = "addresses";
 /// Server overrides and bans that are not on disk.
 const RECORDS_SECTION: &str = "records";
 const HEALTH_SECTION: &str = "health";
+/// The services whose requests are held during a restart, because they have served one.
+const WORKED_SECTION: &str = "worked";
 const STICK_TABLES_SECTION: &str = "stickTables";
 const MIDDLEWARES_SECTION: &str = "middlewares";
 const WAF_FINDINGS_SECTION: &str = "wafFindings";

@@ -96,7 +96,7 @@ pub struct DeliveryCheck {
     /// A firewall has probably forgotten the connection.
     pub is_stale: bool,
     /// The caller should find out whether new connections work.
-    pub needs_test_connection: bool,
+    pub needs_probe: bool,
     /// A request that cannot be resent has waited long enough, if there is another server.
     pub is_expired: bool,
     /// The server accepts new connections, but this one has stayed silent.
@@ -116,17 +116,17 @@ pub struct DeliveryWatch {
 struct Silence {
     since: CoarseInstant,
     was_late: bool,
-    /// When a test connection first succeeded.
+    /// When a probe first passed.
     connected_at: Option<CoarseInstant>,
 }
 
 impl DeliveryWatch {
-    /// Judges the connection. `test_connected_at` is called only if it is stale.
+    /// Judges the connection. `probe_passed_at` is called only if it is stale.
     pub fn check(
         &mut self,
         request: WaitingRequest,
         delivery: &TcpDelivery,
-        test_connected_at: impl FnOnce() -> Option<CoarseInstant>,
+        probe_passed_at: impl FnOnce() -> Option<CoarseInstant>,
         now: CoarseInstant,
     ) -> DeliveryCheck {
         let age = delivery.last_acknowledgment_age;
@@ -151,7 +151,7 @@ impl DeliveryWatch {
         let stale_at = silence.since.saturating_add(STALE_SILENCE.max(4 * tolerance));
         let may_be_dropped = now >= stale_at && is_undelivered;
         if may_be_dropped && silence.connected_at.is_none() {
-            silence.connected_at = test_connected_at().filter(|at| *at >= stale_at);
+            silence.connected_at = probe_passed_at().filter(|at| *at >= stale_at);
         }
         // An upload in progress always has data in transit.
         let next_check = if request.waited.is_none() && age < tolerance {
@@ -165,7 +165,7 @@ impl DeliveryWatch {
             is_late,
             has_become_late: is_late && !std::mem::replace(&mut silence.was_late, true),
             is_stale: now >= stale_at,
-            needs_test_connection: may_be_dropped && silence.connected_at.is_none(),
+            needs_probe: may_be_dropped && silence.connected_at.is_none(),
             is_expired: length >= SILENCE_MAX,
             is_dropped: length >= SILENCE_MAX && silence.has_outlasted_test(length),
             next_check: Some(next_check),

@@ -6,6 +6,10 @@
 //!
 //! Each state is a lease that the next round of probes extends. So it lapses if nothing probes the
 //! server, as with an only server or after a binary upgrade.
+//!
+//! An HTTP server that may be restarting is *watched* for a limited time. Its probes are then
+//! frequent, and look for the application behind the port. Once one has failed, requests open no
+//! connection to it until one passes, because a port without an application would lose them.
 
 use std::time::Duration;
 
@@ -26,8 +30,12 @@ const ACKNOWLEDGMENT_LIFETIME: Duration = Duration::from_secs(3);
 const EARLY_KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a state outlasts its event, or the next round of probes.
 const LEASE: Duration = Duration::from_secs(1);
-/// How often a refused probe counts as a failure, and how often a test connection is opened.
+/// How often a refused probe counts as a failure.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between an answered probe of a watched server and the next.
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// The limit of the interval while a watched server does not answer.
+const WATCH_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// A server's reachability, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +43,7 @@ pub enum ServerState {
     Reachable,
     /// It is late, which may be only a lost packet. Equivalent servers are preferred.
     Suspect,
-    /// Connecting fails. New clients go elsewhere, but sticky clients still try it.
+    /// Connecting fails, or the port closes each connection. New clients go elsewhere, but sticky clients still try it.
     Refusing,
     /// Trying it would cost a long wait, so all clients go elsewhere.
     Silent,
@@ -50,8 +58,6 @@ pub enum ServerEvent {
     ConnectRefused,
     /// Connecting failed in another way, such as a timeout.
     ConnectFailed,
-    /// The connection that [`ReachabilityMachine::claim_test_connection`] allowed has succeeded.
-    TestConnected,
 }
 
 /// What became of a probe. An unanswered one has no outcome.
@@ -62,7 +68,9 @@ pub enum ProbeOutcome {
     Refused {
         demanded_at: CoarseInstant,
     },
-    /// Its TLS handshake is pending, or this machine lacks a descriptor or a port.
+    /// The server has closed the probe's connection, but keeps idle ones: it is at its limit.
+    Full,
+    /// The probe has yet to finish, or this machine lacks a descriptor or a port.
     Inconclusive,
 }
 
@@ -95,8 +103,9 @@ pub struct ReachabilityMachine {
     leases: Leases,
     prober: ProberId,
     probing: Option<Probing>,
-    test_started_at: Option<CoarseInstant>,
-    test_connected_at: Option<CoarseInstant>,
+    /// Until when requests open no connection to the server.
+    withheld_until: Option<CoarseInstant>,
+    probe_passed_at: Option<CoarseInstant>,
 }
 
 /// Until when the server is at least suspect, refusing and silent.
@@ -106,6 +115,9 @@ struct Leases([CoarseInstant; 3]);
 #[derive(Clone, Debug)]
 struct Probing {
     started_at: CoarseInstant,
+    /// Whether the probes go on until one passes. Otherwise they end with the watch.
+    is_suspect: bool,
+    watched_until: CoarseInstant,
     /// How long a probe may take on a healthy path.
     answer_time: Duration,
     interval: Duration,
@@ -158,21 +170,38 @@ impl ReachabilityMachine {
     /// call [`Self::handle_timeout`]. `answer_time` is how long a probe may take on a healthy path.
     pub fn suspect(&mut self, answer_time: Duration, now: CoarseInstant) -> Option<ProberId> {
         self.hold(ServerState::Suspect, LEASE, now);
-        if self.probing.is_some() {
+        if let Some(probing) = &mut self.probing {
+            probing.is_suspect = true;
             return None;
         }
-        self.probing = Some(Probing {
-            started_at: now,
-            answer_time,
-            interval: answer_time,
-            phase: Phase::Starting,
-            phase_ends_at: now,
-            unanswered_count: 0,
-            has_silent_connection: false,
-            refusal_counted_at: now,
-        });
-        self.prober.0 += 1;
-        Some(self.prober)
+        Some(self.start(Probing { is_suspect: true, ..Probing::new(answer_time, now) }))
+    }
+
+    /// Watches a server that may be restarting, which does not change its state. Returns an ID as
+    /// [`Self::suspect`] does.
+    pub fn watch(
+        &mut self,
+        until: CoarseInstant,
+        answer_time: Duration,
+        now: CoarseInstant,
+    ) -> Option<ProberId> {
+        if let Some(probing) = self.probing.as_mut().filter(|it| it.watched_until > now) {
+            probing.watched_until = probing.watched_until.max(until);
+            return None;
+        }
+        // An earlier prober may be asleep for seconds, so a new one replaces it.
+        let is_suspect = self.probing.as_ref().is_some_and(|it| it.is_suspect);
+        let probing = Probing::new(answer_time, now);
+        Some(self.start(Probing { is_suspect, watched_until: until, ..probing }))
+    }
+
+    pub fn is_watched(&self, now: CoarseInstant) -> bool {
+        self.probing.as_ref().is_some_and(|it| it.watched_until > now)
+    }
+
+    /// Keeps requests from opening connections, until a probe passes or the watch ends.
+    pub fn withhold_connections(&mut self) {
+        self.withheld_until = self.probing.as_ref().map(|it| it.watched_until);
     }
 
     /// Returns how recent a sign of life must be, if the next timeout needs one. An acknowledgment
@@ -191,6 +220,11 @@ impl ReachabilityMachine {
         now: CoarseInstant,
     ) -> Option<ProbeStep> {
         let probing = self.probing.as_mut().filter(|_| prober == self.prober)?;
+        let is_watched = probing.watched_until > now;
+        if !is_watched && !probing.is_suspect {
+            self.probing = None;
+            return None;
+        }
         let is_unanswered = probing.unanswered_count > 0;
         let mut actions = Vec::new();
         if now >= probing.phase_ends_at {
@@ -200,6 +234,9 @@ impl ReachabilityMachine {
         if is_unanswered && deadline > now && self.leases.state(now) != ServerState::Silent {
             actions.push(ProbeAction::AskIdleConnections);
             deadline = deadline.min(now.saturating_add(EARLY_KEEP_ALIVE_INTERVAL));
+        }
+        if is_watched {
+            deadline = deadline.min(now.saturating_add(WATCH_INTERVAL));
         }
         Some(ProbeStep { actions, deadline })
     }
@@ -213,6 +250,11 @@ impl ReachabilityMachine {
     ) -> Option<Vec<ProbeAction>> {
         let probing = self.probing.as_mut().filter(|_| prober == self.prober)?;
         probing.unanswered_count = 0;
+        if probing.watched_until > now {
+            // The next round begins when the prober wakes.
+            (probing.phase, probing.phase_ends_at) = (Phase::AwaitingNextRound, now);
+            probing.interval = probing.answer_time;
+        }
         let mut actions = Vec::new();
         match outcome {
             ProbeOutcome::Inconclusive => {}
@@ -223,31 +265,27 @@ impl ReachabilityMachine {
                     actions.push(ProbeAction::CountFailure);
                 }
                 self.hold(ServerState::Refusing, LEASE, now);
+                self.withhold_connections();
+            }
+            ProbeOutcome::Full => {
+                probing.is_suspect = false;
+                self.leases = Leases::default();
+                self.withhold_connections();
             }
             ProbeOutcome::Succeeded => {
                 if self.leases.state(now) == ServerState::Silent {
                     actions.push(ProbeAction::ReportRecovery);
                 }
                 self.reset();
+                self.probe_passed_at = Some(now);
             }
         }
         Some(actions)
     }
 
-    /// Returns `true` if the caller may test whether new connections work. All silent connections
-    /// share the result, which does not change the state.
-    pub fn claim_test_connection(&mut self, now: CoarseInstant) -> bool {
-        let is_due =
-            self.test_started_at.is_none_or(|at| now.duration_since(at) >= REPEAT_INTERVAL);
-        if is_due {
-            self.test_started_at = Some(now);
-        }
-        is_due
-    }
-
-    /// Returns when a test connection last succeeded.
-    pub fn test_connected_at(&self) -> Option<CoarseInstant> {
-        self.test_connected_at
+    /// Returns when a probe last showed that new connections work.
+    pub fn probe_passed_at(&self) -> Option<CoarseInstant> {
+        self.probe_passed_at
     }
 
     /// Keeps the server in this state or a worse one, until it proves reachable or `time` is over.
@@ -266,21 +304,44 @@ impl ReachabilityMachine {
             }
             ServerEvent::ConnectRefused => self.hold(ServerState::Refusing, LEASE, now),
             ServerEvent::ConnectFailed => self.hold(ServerState::Silent, LEASE, now),
-            ServerEvent::TestConnected => self.test_connected_at = Some(now),
         }
     }
 
     pub(super) fn reset(&mut self) {
         self.leases = Leases::default();
         self.probing = None;
+        self.withheld_until = None;
     }
 
-    pub(super) fn leases(&self) -> [CoarseInstant; 3] {
-        self.leases.0
+    /// Returns the ends of the three states, and then that of [`Self::withhold_connections`].
+    pub(super) fn leases(&self) -> [CoarseInstant; 4] {
+        let [suspect, refusing, silent] = self.leases.0;
+        [suspect, refusing, silent, self.withheld_until.unwrap_or(CoarseInstant::MIN)]
+    }
+
+    fn start(&mut self, probing: Probing) -> ProberId {
+        self.probing = Some(probing);
+        self.prober.0 += 1;
+        self.prober
     }
 }
 
 impl Probing {
+    fn new(answer_time: Duration, now: CoarseInstant) -> Self {
+        Self {
+            started_at: now,
+            is_suspect: false,
+            watched_until: CoarseInstant::MIN,
+            answer_time,
+            interval: answer_time,
+            phase: Phase::Starting,
+            phase_ends_at: now,
+            unanswered_count: 0,
+            has_silent_connection: false,
+            refusal_counted_at: now,
+        }
+    }
+
     fn end_phase(
         &mut self,
         leases: &mut Leases,
@@ -289,6 +350,7 @@ impl Probing {
         actions: &mut Vec<ProbeAction>,
     ) {
         let state = leases.state(now);
+        let is_watched = self.watched_until > now;
         let is_alive = sign.is_some_and(|sign| self.accepts(sign));
         let is_gone = self.has_used_up_probes() && !is_alive;
         if let Phase::AwaitingAnswer { was_alive } = self.phase {
@@ -299,18 +361,21 @@ impl Probing {
             }
             self.phase = Phase::AwaitingNextRound;
             self.phase_ends_at = now.saturating_add(self.interval.saturating_sub(self.answer_time));
-            self.interval = (self.interval * 3 / 2).min(PROBE_INTERVAL_MAX);
+            let limit = if is_watched { WATCH_INTERVAL_MAX } else { PROBE_INTERVAL_MAX };
+            self.interval = (self.interval * 3 / 2).min(limit);
             return;
         }
         let extended = if is_gone && state == ServerState::Silent {
             actions.push(ProbeAction::CountFailure);
             ServerState::Silent
-        } else {
+        } else if self.is_suspect {
             state.clamp(ServerState::Suspect, ServerState::Refusing)
+        } else {
+            state.min(ServerState::Refusing)
         };
         leases.hold(extended, self.interval + LEASE, now);
         let has_just_failed = self.phase == Phase::Starting && state.is_unreachable();
-        if !has_just_failed {
+        if is_watched || !has_just_failed {
             self.unanswered_count = self.unanswered_count.saturating_add(1);
             actions.push(ProbeAction::SendProbe);
         }

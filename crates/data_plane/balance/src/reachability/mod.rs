@@ -28,7 +28,7 @@ use crate::CoarseInstant;
 #[derive(Debug, Default)]
 pub struct SharedReachability {
     /// A copy of the machine's leases.
-    leases: [AtomicU64; 3],
+    leases: [AtomicU64; 4],
     demanded_at: AtomicU64,
     machine: ArcSwap<ReachabilityMachine>,
 }
@@ -46,6 +46,12 @@ impl SharedReachability {
         self.state(CoarseInstant::MIN)
     }
 
+    /// Returns `true` if requests must open no connection to the server until a probe has passed.
+    #[inline]
+    pub fn awaits_probe(&self, now: CoarseInstant) -> bool {
+        self.lease(3) > now
+    }
+
     /// Reports an event. Only a failure or a recovery runs the machine.
     #[inline]
     pub fn record(&self, event: ServerEvent, now: CoarseInstant) {
@@ -58,7 +64,7 @@ impl SharedReachability {
 
     /// Makes the server reachable, and ends its probes.
     pub fn reset(&self) {
-        if self.worst_state() != ServerState::Reachable {
+        if self.worst_state() != ServerState::Reachable || self.awaits_probe(CoarseInstant::MIN) {
             self.update(ReachabilityMachine::reset);
         }
     }

@@ -214,6 +214,31 @@ fn only_the_current_prober_changes_the_state() {
 }
 
 #[test]
+fn watch_changes_nothing_until_a_probe_fails_and_withholds_nothing_after_its_end() {
+    let refused = ProbeOutcome::Refused { demanded_at: CoarseInstant::MIN };
+    let cases = [
+        (refused, (Refusing, true)),
+        (ProbeOutcome::Full, (Reachable, true)),
+        (ProbeOutcome::Inconclusive, (Reachable, false)),
+    ];
+    for (outcome, expected) in cases {
+        let server = SharedReachability::default();
+        let id = server.update(|it| it.watch(at(3000), millis(ANSWER_TIME), at(0)));
+        let (id, mut time) = (id.expect("the first"), 0);
+        while let Some(step) = server.update(|it| it.handle_timeout(id, None, at(time))) {
+            assert_eq!(
+                (&*step.actions, step.deadline),
+                (&[ProbeAction::SendProbe][..], at(time + 100))
+            );
+            server.update(|it| it.handle_probe(id, outcome, at(time + 1)));
+            assert_eq!((server.state(at(time + 2)), server.awaits_probe(at(time + 2))), expected);
+            time += 100;
+        }
+        assert_eq!((time, server.awaits_probe(at(time))), (3000, false));
+    }
+}
+
+#[test]
 fn silent_connection_outweighs_a_closed_window_but_no_acknowledgment() {
     let find = |all: &[TcpDelivery]| SignOfLife::find(all.iter().copied(), millis(3000));
     let closed = TcpDelivery { is_window_closed: true, ..idle(9000) };
@@ -236,6 +261,7 @@ fn write(random: &mut Rng, lost_until: u64, connects_from: u64) -> Option<u64> {
     }
     let is_upload = random.bool();
     let mut machine = ReachabilityMachine::default();
+    let mut id = ProberId::default();
     let mut watch = DeliveryWatch::default();
     let mut time = 100;
     while time < END {
@@ -248,13 +274,14 @@ fn write(random: &mut Rng, lost_until: u64, connects_from: u64) -> Option<u64> {
         };
         let waited = (!is_upload).then(|| millis(time));
         let request = WaitingRequest { waited, has_peers: false, is_server_in_doubt: false };
-        let check = watch.check(request, &delivery, || machine.test_connected_at(), at(time));
+        let check = watch.check(request, &delivery, || machine.probe_passed_at(), at(time));
         if check.is_dropped {
             return Some(time);
         }
-        let is_tested = check.needs_test_connection && machine.claim_test_connection(at(time));
-        if is_tested && time >= connects_from {
-            machine.handle_event(ServerEvent::TestConnected, at(time + round_trip));
+        let prober = check.needs_probe.then(|| machine.suspect(millis(ANSWER_TIME), at(time)));
+        id = prober.flatten().unwrap_or(id);
+        if check.needs_probe && time >= connects_from {
+            machine.handle_probe(id, ProbeOutcome::Succeeded, at(time + round_trip));
         }
         time += check.next_check?.as_millis() as u64 + random.u64(..50);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use routing::{ServingOrder, Ticket, WaitList, Waiter};
 
@@ -11,49 +11,42 @@ const HELD_MAX: usize = 1000;
 /// The requests that a server gets at a time until it has responded, so that the backlog does not
 /// overwhelm an application that has just started.
 const RELEASED_MAX: usize = 32;
+/// If no released request has got a response after this, more are released.
+const FIRST_RESPONSE_TIME: Duration = Duration::from_secs(1);
+const EXTRA_RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Outage {
     pub(crate) service: Arc<str>,
+    pub(super) noticed_at: Instant,
     /// When holding ends.
     pub(crate) deadline: Instant,
     line: WaitList,
-    gate: Mutex<Gate>,
-    has_prober: AtomicBool,
-}
-
-/// What has shown that a service has no server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OutageSign {
-    /// No server accepts connections or passes its health check, or none is left.
-    NoServer,
-    /// A request was dropped on a new connection. It may only have crashed its handler.
-    DroppedRequest,
-    /// A probe was dropped too, as by Docker's published port while the application starts.
-    DroppedProbe,
+    progress: Mutex<Progress>,
+    is_watched: AtomicBool,
 }
 
 /// Counts a released request until its attempt has ended.
 pub(crate) struct Release(Arc<Outage>);
 
 #[derive(Default)]
-struct Gate {
+struct Progress {
     phase: Phase,
-    /// Whether there has been more than a dropped request.
-    is_confirmed: bool,
-    drops_connections: bool,
     released_count: usize,
-    /// The requests that may be released beyond [`RELEASED_MAX`].
-    extra_count: usize,
-    /// Whether it has held a request since it was confirmed.
     has_held: bool,
+    /// The endpoint IDs of the servers that the service has had during the outage.
+    servers: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
-    Closed,
-    /// A probe has passed, but the service has not served a request yet.
-    Open,
+    NoServer,
+    /// A server seems to work, but the service has not served a request yet. The oldest requests
+    /// may all be long polls, which prove nothing, so `extra_count` of the newest follow.
+    Releasing {
+        since: Instant,
+        extra_count: usize,
+    },
     Over,
 }
 
@@ -61,71 +54,51 @@ impl Outage {
     pub(super) fn new(service: &Arc<str>, deadline: Instant) -> Arc<Self> {
         Arc::new(Self {
             service: Arc::clone(service),
+            noticed_at: Instant::now(),
             deadline,
             line: WaitList::default(),
-            gate: Mutex::default(),
-            has_prober: AtomicBool::new(false),
+            progress: Mutex::default(),
+            is_watched: AtomicBool::new(false),
         })
     }
 
     /// Holds a request, unless too many are held.
     pub(crate) fn join(&self, ticket: Ticket) -> Option<Waiter<'_>> {
-        let mut gate = self.lock();
-        if gate.is_confirmed && !std::mem::replace(&mut gate.has_held, true) {
+        if !std::mem::replace(&mut self.lock().has_held, true) {
             tracing::info!(service = &*self.service, "service has no server; holding its requests");
         }
-        drop(gate);
         (self.line.len() < HELD_MAX).then(|| self.line.join(ticket))
     }
 
     /// Counts a request that has taken its turn.
     pub(crate) fn release(self: &Arc<Self>) -> Release {
-        self.change(|gate| gate.released_count += 1);
+        self.change(|progress| progress.released_count += 1);
         Release(Arc::clone(self))
     }
 
-    /// Stops releasing requests until the next probe passes.
-    pub(crate) fn record(&self, sign: OutageSign) {
-        self.change(|gate| {
-            if gate.phase != Phase::Over {
-                gate.phase = Phase::Closed;
-                gate.extra_count = 0;
-                gate.is_confirmed |= sign != OutageSign::DroppedRequest;
-                gate.drops_connections |= sign == OutageSign::DroppedProbe;
-            }
+    /// Begins, continues or stops releasing requests.
+    pub(super) fn set_has_server(&self, has_server: bool, now: Instant) {
+        self.change(|progress| {
+            progress.phase = match progress.phase {
+                Phase::Over => Phase::Over,
+                _ if !has_server => Phase::NoServer,
+                Phase::NoServer => Phase::Releasing { since: now, extra_count: 0 },
+                Phase::Releasing { since, .. } => {
+                    let overdue = (now - since).saturating_sub(FIRST_RESPONSE_TIME);
+                    let extra_count = overdue.div_duration_f32(EXTRA_RELEASE_INTERVAL) as usize;
+                    Phase::Releasing { since, extra_count }
+                }
+            };
         });
-    }
-
-    /// Begins to release requests.
-    pub(super) fn open(&self) {
-        self.change(|gate| {
-            if gate.phase == Phase::Closed {
-                gate.phase = Phase::Open;
-            }
-        });
-    }
-
-    /// Releases the newest request too. The oldest may all be long polls, which prove nothing.
-    pub(super) fn release_extra(&self) {
-        self.change(|gate| gate.extra_count += 1);
     }
 
     /// Releases all requests.
     pub(super) fn end(&self) {
-        self.change(|gate| gate.phase = Phase::Over);
+        self.change(|progress| progress.phase = Phase::Over);
     }
 
-    pub(crate) fn is_confirmed(&self) -> bool {
-        self.lock().is_confirmed
-    }
-
-    /// Returns `true` if a released write could be lost, because connections are accepted in vain.
-    pub(crate) fn drops_connections(&self) -> bool {
-        self.lock().drops_connections
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.lock().phase == Phase::Closed
+    pub(super) fn has_server(&self) -> bool {
+        self.lock().phase != Phase::NoServer
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -136,33 +109,43 @@ impl Outage {
         self.lock().has_held
     }
 
-    /// Returns `true` for the first caller, who must run the probes.
-    pub(super) fn claim_probes(&self) -> bool {
-        !self.has_prober.swap(true, Ordering::Relaxed)
+    /// Returns `true` the first time that it is called for a server.
+    pub(super) fn is_new_server(&self, endpoint_id: u64) -> bool {
+        let servers = &mut self.lock().servers;
+        let is_new = !servers.contains(&endpoint_id);
+        servers.extend(is_new.then_some(endpoint_id));
+        is_new
     }
 
-    fn change(&self, change: impl FnOnce(&mut Gate)) {
-        let mut gate = self.lock();
-        change(&mut gate);
-        self.line.set_order(match gate.phase == Phase::Open && gate.extra_count > 0 {
-            true => ServingOrder::NewestFirst,
-            false => ServingOrder::OldestFirst,
+    /// Returns `true` for the first caller, who must follow the outage.
+    pub(super) fn claim_watch(&self) -> bool {
+        !self.is_watched.swap(true, Ordering::Relaxed)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Progress)) {
+        let mut progress = self.lock();
+        change(&mut progress);
+        self.line.set_order(match progress.phase {
+            Phase::Releasing { extra_count: 1.., .. } => ServingOrder::NewestFirst,
+            _ => ServingOrder::OldestFirst,
         });
-        self.line.set_turn_count(match gate.phase {
-            Phase::Closed => 0,
-            Phase::Open => (RELEASED_MAX + gate.extra_count).saturating_sub(gate.released_count),
+        self.line.set_turn_count(match progress.phase {
+            Phase::NoServer => 0,
+            Phase::Releasing { extra_count, .. } => {
+                (RELEASED_MAX + extra_count).saturating_sub(progress.released_count)
+            }
             Phase::Over => usize::MAX,
         });
     }
 
-    fn lock(&self) -> MutexGuard<'_, Gate> {
-        self.gate.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Release {
     fn drop(&mut self) {
-        self.0.change(|gate| gate.released_count -= 1);
+        self.0.change(|progress| progress.released_count -= 1);
     }
 }
 
@@ -193,12 +176,12 @@ mod tests {
         let mut waiters = Vec::from_iter((0..1200).filter_map(|_| outage.join(Ticket::draw())));
         assert_eq!(waiters.len(), 1000);
         assert!(release_all(&outage, &mut waiters).is_empty());
-        outage.open();
+        outage.set_has_server(true, Instant::now());
         let mut first = release_all(&outage, &mut waiters);
         assert_eq!(first.len(), 32);
         first.pop();
         assert_eq!(release_all(&outage, &mut waiters).len(), 1);
-        outage.record(OutageSign::NoServer);
+        outage.set_has_server(false, Instant::now());
         first.clear();
         assert!(release_all(&outage, &mut waiters).is_empty());
         outage.end();

@@ -9,14 +9,19 @@ use balance::CoarseInstant;
 use exchange::{ClientConnectionInfo, Request};
 use foldhash::HashMap;
 use routing::compile::{ServiceInfo, provider_kind};
-use routing::{Reachability, RouteTarget, RoutingSnapshot, ServerPool};
+use routing::{Endpoint, RouteTarget, RoutingSnapshot, ServerPool};
 
-use super::{Outage, OutageSign};
+use super::Outage;
 
 /// Bounds the memory of replaced configurations while many containers stop one after another.
 const FORMER_SNAPSHOTS_MAX: usize = 32;
 /// A longer `holdTimeout` counts as this, so that no deadline overflows.
 const HOLD_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long a service that has left the configuration is known to have worked.
+const ABSENCE_MAX: Duration = HOLD_TIMEOUT_MAX;
+/// A server that takes no new connection may respond on its old ones. That ends an outage at most
+/// this often, because the next request without a connection begins another.
+const PARTIAL_OUTAGE_MIN: Duration = Duration::from_secs(1);
 
 /// The outages of all services. Workers lock it only while there is one.
 #[derive(Default)]
@@ -29,6 +34,8 @@ pub(crate) struct Outages {
 #[derive(Default)]
 struct State {
     by_service: HashMap<Arc<str>, Arc<Outage>>,
+    /// The services that have worked, and since when the configuration has had no server for them.
+    vacant_since: HashMap<Arc<str>, Instant>,
     /// The snapshots that had the routers of absent containers, oldest first, with their deadlines.
     former_snapshots: VecDeque<(Arc<RoutingSnapshot>, Instant)>,
 }
@@ -45,12 +52,20 @@ impl Outages {
         self.lock().find(service)
     }
 
-    /// Records a sign of an outage, and returns that outage unless its time is over. Only a service
-    /// that has been answering begins one, or one to which a held request has moved.
-    pub(crate) fn record_sign(
+    /// Returns until when a service's requests would be held if it lost its servers now.
+    pub(crate) fn deadline(&self, pool: &ServerPool) -> Option<Instant> {
+        let own_deadline = || {
+            let may_hold = pool.track_record().has_worked() && !pool.hold_timeout().is_zero();
+            may_hold.then(|| deadline_after(Instant::now(), pool))
+        };
+        self.find(pool.service_name()).map(|outage| outage.deadline).or_else(own_deadline)
+    }
+
+    /// Records that a request has found no server, and returns the outage unless its time is over.
+    /// Only a service that has worked begins one, or one to which a held request has moved.
+    pub(crate) fn record_failure(
         &self,
         (service, pool): (&Arc<str>, &ServerPool),
-        sign: OutageSign,
         began_at: Instant,
         held_until: Option<Instant>,
     ) -> Option<Arc<Outage>> {
@@ -58,62 +73,79 @@ impl Outages {
             return None;
         }
         let mut state = self.lock();
-        let was_answering = pool.replace_is_answering(false);
+        pool.track_record().set_is_answering(false);
+        let has_worked = pool.track_record().replace_has_worked(false);
+        let began_at = state.vacant_since.remove(service).unwrap_or(began_at);
         let outage = state.find(service).or_else(|| {
-            let own_deadline = began_at + pool.hold_timeout().min(HOLD_TIMEOUT_MAX);
-            let deadline = was_answering.then_some(own_deadline).or(held_until);
-            let outage = Outage::new(service, deadline.filter(|it| *it > Instant::now())?);
-            let deadline_ms = CoarseInstant::from_instant(outage.deadline).millis_since_origin();
-            self.active_until.fetch_max(deadline_ms, Ordering::Relaxed);
-            state.by_service.insert(Arc::clone(service), Arc::clone(&outage));
-            Some(outage)
+            let deadline = has_worked.then(|| deadline_after(began_at, pool)).or(held_until)?;
+            self.begin(&mut state, service, deadline)
         })?;
-        outage.record(sign);
+        outage.set_has_server(false, Instant::now());
         Some(outage)
     }
 
-    /// Records that a service works, which ends its outage. `is_from_before` is set for a request
-    /// that was sent before the outage began.
+    /// Records that a server has served a request, which ends the outage of its service.
     #[cold]
-    pub(crate) fn record_answer(&self, service: &str, pool: &ServerPool, is_from_before: bool) {
-        let mut state = self.lock();
-        // An application that shuts down finishes its requests while its port drops new ones.
-        if is_from_before && state.find(service).is_some_and(|it| it.drops_connections()) {
+    pub(crate) fn record_answer(&self, service: &str, pool: &ServerPool, server: &Endpoint) {
+        let (mut state, now) = (self.lock(), Instant::now());
+        if server.health.reachability.awaits_probe(CoarseInstant::from_instant(now))
+            && state.find(service).is_some_and(|it| now < it.noticed_at + PARTIAL_OUTAGE_MIN)
+        {
             return;
         }
-        pool.replace_is_answering(true);
+        pool.track_record().replace_has_worked(true);
+        pool.track_record().set_is_answering(true);
         if let Some(outage) = state.by_service.remove(service) {
             outage.end();
         }
     }
 
+    /// Records that requests have waited for a service in vain.
+    pub(super) fn record_timeout(&self, service: &str) {
+        self.lock().vacant_since.remove(service);
+    }
+
     /// Begins the outages of the services that a new configuration leaves without a server. Otherwise
-    /// they would begin with the next request, perhaps hours later.
+    /// they would begin with the next request, perhaps hours later. Also tells a service that
+    /// returns whether it has worked.
     pub(crate) fn record_reload(&self, old: &Arc<RoutingSnapshot>, new: &RoutingSnapshot) {
         let compiled = |info: &ServiceInfo| info.compiled.as_ref().map(|it| Arc::as_ptr(&it.0));
-        let now = Instant::now();
+        let (mut state, now) = (self.lock(), Instant::now());
         let mut keep_routers_until = None;
         for change in old.services.diff(&new.services, |old, new| compiled(old) == compiled(new)) {
+            let new_pool = new.load_balancer(change.name).map(|it| &*it.pool);
+            if let Some(pool) = new_pool {
+                state.pass_on_record(change.name, pool);
+            }
             let Some(service) = change.old.and_then(|info| info.compiled.as_ref()) else {
                 continue;
             };
-            let Some(balancer) = service.0.load_balancer() else { continue };
+            let (name, Some(balancer)) = (&service.0.name, service.0.load_balancer()) else {
+                continue;
+            };
             // A container that restarts looks like one that is gone. Elsewhere, a service that
             // disappears has been removed on purpose.
-            let is_absent = change.new.is_none() && provider_kind(change.name) == "docker";
-            let emptied = new.load_balancer(change.name).filter(|balancer| {
-                balancer.pool.reachability(CoarseInstant::from_instant(now)) == Reachability::Down
-            });
-            if is_absent || emptied.is_some() {
-                let pool = &*emptied.unwrap_or(balancer).pool;
-                let outage =
-                    self.record_sign((&service.0.name, pool), OutageSign::NoServer, now, None);
-                let deadline = outage.filter(|_| is_absent).map(|outage| outage.deadline);
-                keep_routers_until = keep_routers_until.max(deadline);
+            let is_absent = change.new.is_none() && provider_kind(name) == "docker";
+            let record = balancer.pool.track_record();
+            if !balancer.pool.is_vacant()
+                && new_pool.is_none_or(ServerPool::is_vacant)
+                && record.has_worked()
+            {
+                state.vacant_since.insert(Arc::clone(name), now);
+                if is_absent || new_pool.is_some() {
+                    record.set_is_answering(false);
+                    let pool = new_pool.unwrap_or(&balancer.pool);
+                    self.begin(&mut state, name, deadline_after(now, pool));
+                }
             }
+            let deadline = state.find(name).filter(|_| is_absent).map(|outage| outage.deadline);
+            keep_routers_until = keep_routers_until.max(deadline);
         }
+        state
+            .vacant_since
+            .retain(|name, since| since.elapsed() < ABSENCE_MAX || new.services.contains_key(name));
         if let Some(deadline) = keep_routers_until {
-            let snapshots = &mut self.lock().former_snapshots;
+            let snapshots = &mut state.former_snapshots;
             if snapshots.len() == FORMER_SNAPSHOTS_MAX {
                 snapshots.pop_front();
             }
@@ -152,6 +184,17 @@ impl Outages {
         state.former_snapshots.retain(|(_, deadline)| *deadline > now);
     }
 
+    /// Begins an outage, unless its time is over. It replaces one that no request has met.
+    fn begin(&self, state: &mut State, service: &Arc<str>, until: Instant) -> Option<Arc<Outage>> {
+        let outage = (until > Instant::now()).then(|| Outage::new(service, until))?;
+        let deadline_ms = CoarseInstant::from_instant(until).millis_since_origin();
+        self.active_until.fetch_max(deadline_ms, Ordering::Relaxed);
+        if let Some(earlier) = state.by_service.insert(Arc::clone(service), Arc::clone(&outage)) {
+            earlier.end();
+        }
+        Some(outage)
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -161,4 +204,18 @@ impl State {
     fn find(&self, service: &str) -> Option<Arc<Outage>> {
         self.by_service.get(service).filter(|outage| outage.deadline > Instant::now()).cloned()
     }
+
+    /// Tells a service's new pool if the service has worked before it lost its servers.
+    fn pass_on_record(&mut self, service: &str, pool: &ServerPool) {
+        if self.vacant_since.contains_key(service) {
+            pool.track_record().replace_has_worked(true);
+            if !pool.is_vacant() {
+                self.vacant_since.remove(service);
+            }
+        }
+    }
+}
+
+fn deadline_after(began_at: Instant, pool: &ServerPool) -> Instant {
+    began_at + pool.hold_timeout().min(HOLD_TIMEOUT_MAX)
 }

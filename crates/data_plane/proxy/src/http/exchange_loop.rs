@@ -341,15 +341,16 @@ impl<'s> ExchangeDriver<'s> {
                     self.enter_hop(RouteHop::Service(service), exchange);
                 }
                 Err((response, reason)) => {
-                    if reason == ReasonCode::NoHealthyServer {
-                        match Box::pin(self.hold_for_children(exchange)).await {
-                            AfterHold::NotHeld => {}
-                            AfterHold::TryServers => continue,
-                            AfterHold::Stop => return,
-                        }
-                        exchange.failure = Some(self.no_healthy_server_error());
+                    respond_locally(exchange, *response, reason);
+                    if reason != ReasonCode::NoHealthyServer {
+                        return;
                     }
-                    return respond_locally(exchange, *response, reason);
+                    exchange.failure = Some(self.no_healthy_server_error());
+                    if Box::pin(self.hold_for_children(exchange)).await != AfterHold::TryServers {
+                        return;
+                    }
+                    self.discard_failure(exchange);
+                    self.attempts.failed.clear();
                 }
             }
         }

@@ -4,6 +4,7 @@
 //! A held request never outlives its route: it moves to the service's new servers only behind the
 //! middlewares that it has passed, and is otherwise routed afresh.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use routing::{LoadBalancer, Reachability, RoutingSnapshot, ServerPool, Service, 
 use telemetry::ReasonCode;
 use tokio::time::timeout;
 
-use crate::holding::{Outage, OutageSign, Release, probes};
+use crate::holding::{Outage, Release, watch};
 use crate::http::chain::RouteHop;
 use crate::http::client_connection_state::ClientContext;
 use crate::http::current_service::RouteChange;
@@ -81,7 +82,7 @@ pub(crate) async fn route_afresh(
 /// Holds a request that no open router takes, if its router has just left with its container.
 /// Returns the terms once the routes have changed, and `None` if the request must get its error.
 pub(super) async fn await_route(
-    worker: &Worker,
+    worker: &Rc<Worker>,
     downstream: Downstream<'_>,
     snapshot: &RoutingSnapshot,
     exchange: &mut Exchange,
@@ -91,7 +92,7 @@ pub(super) async fn await_route(
     let outage = worker.workers.outages.find_absent_container(snapshot, request, connection)?;
     let terms = terms.unwrap_or_else(|| HoldTerms::new(&outage));
     let _waiter = outage.join(terms.ticket)?;
-    probes::start(worker, &outage);
+    watch::start(worker, &outage);
     while Instant::now() < terms.deadline && !may_be_short(worker) {
         let started_at = Instant::now();
         downstream.wait_before_retry(POLL_INTERVAL).await.ok()?;
@@ -116,21 +117,22 @@ impl Hold {
 }
 
 impl ExchangeDriver<'_> {
-    /// Returns the outage in which a request must wait before it tries any server, so that it neither
-    /// overtakes held requests nor meets a port that drops it.
+    /// Makes sure that the new servers of a service in an outage are probed before they get a
+    /// connection. Returns that outage if the request was held on another route: it keeps its place
+    /// in the backlog.
     #[inline(never)]
-    pub(super) fn outage_to_join(
+    pub(super) fn enter_outage(
         &self,
         service: &Service,
-        pool: &ServerPool,
+        balancer: &LoadBalancer,
     ) -> Option<Arc<Outage>> {
-        let (outages, now) = (&self.worker.workers.outages, self.worker.clock.coarse_now());
-        let is_released = self.hold.as_ref().is_some_and(|hold| hold.release.is_some());
-        if !outages.is_active(now) || is_released || pool.has_draining_server(now) {
+        let outages = &self.worker.workers.outages;
+        if !outages.is_active(self.worker.clock.coarse_now()) {
             return None;
         }
-        // One dropped request delays no other. If the port drops all, a probe shows that at once.
-        outages.find(&service.name).filter(|outage| outage.is_confirmed())
+        let outage = outages.find(&service.name)?;
+        watch::probe_servers(self.worker, &outage, balancer);
+        self.hold.as_ref().is_some_and(|hold| hold.release.is_none()).then_some(outage)
     }
 
     /// Holds a request whose load balancer has failed it, if that has no working server left.
@@ -140,27 +142,16 @@ impl ExchangeDriver<'_> {
         balancer: &LoadBalancer,
         exchange: &mut Exchange,
     ) -> AfterHold {
-        let Some(failure) = &exchange.failure else { return AfterHold::NotHeld };
-        let Some(sign) = self.outage_sign(&balancer.pool, failure) else {
+        let failure = exchange.failure.as_ref();
+        let Some(failure) = failure.filter(|it| self.shows_outage(&balancer.pool, it)) else {
             return AfterHold::NotHeld;
         };
         // A connect that times out has seen the outage begin.
         let seen_at =
             if failure.is_upstream_timeout() { exchange.started_at } else { Instant::now() };
-        let Some(outage) = self.record_outage_sign(service, &balancer.pool, sign, seen_at) else {
-            return AfterHold::NotHeld;
-        };
-        let is_dropped = sign == OutageSign::DroppedRequest;
-        if is_dropped {
-            // The probe spares the next write, even if this request cannot wait.
-            probes::start(self.worker, &outage);
-        }
-        match self.hold(&outage, service, exchange).await {
-            // A request that has crashed its server must not do so again.
-            AfterHold::TryServers if is_dropped && !outage.drops_connections() => {
-                AfterHold::NotHeld
-            }
-            after => after,
+        match self.record_outage(service, &balancer.pool, seen_at) {
+            Some(outage) => self.hold(&outage, service, exchange).await,
+            None => AfterHold::NotHeld,
         }
     }
 
@@ -168,12 +159,12 @@ impl ExchangeDriver<'_> {
     pub(super) async fn hold_for_children(&mut self, exchange: &mut Exchange) -> AfterHold {
         let RouteHop::Service(service) = self.hop else { return AfterHold::NotHeld };
         let outages = service.load_balancers().into_iter().filter_map(|(child, balancer)| {
-            self.record_outage_sign(child, &balancer.pool, OutageSign::NoServer, Instant::now())
+            self.record_outage(child, &balancer.pool, Instant::now())
         });
         let outages = Vec::from_iter(outages);
         let Some(outage) = outages.first() else { return AfterHold::NotHeld };
         // Any child may return first.
-        outages.iter().for_each(|outage| probes::start(self.worker, outage));
+        outages.iter().for_each(|outage| watch::start(self.worker, outage));
         self.hold(outage, service, exchange).await
     }
 
@@ -192,7 +183,7 @@ impl ExchangeDriver<'_> {
         else {
             return AfterHold::NotHeld;
         };
-        probes::start(self.worker, outage);
+        watch::start(self.worker, outage);
         self.hold = Some(Hold::new(terms));
         self.has_waited = true;
         let (started_at, mut release) = (Instant::now(), None);
@@ -242,31 +233,24 @@ impl ExchangeDriver<'_> {
         AfterHold::Stop
     }
 
-    /// Returns what a failure says about the whole pool, if that has no working server left.
-    fn outage_sign(&self, pool: &ServerPool, failure: &ProxyError) -> Option<OutageSign> {
+    /// Returns `true` if a failure shows that a pool has no working server left.
+    fn shows_outage(&self, pool: &ServerPool, failure: &ProxyError) -> bool {
         let now = self.worker.clock.coarse_now();
-        if failure.is_unreachable() || failure.reason == ReasonCode::NoHealthyServer {
-            let has_no_server = pool.reachability(now) >= Reachability::Unreachable
+        (failure.is_unreachable() || failure.reason == ReasonCode::NoHealthyServer)
+            && (pool.reachability(now) >= Reachability::Unreachable
                 || !pool.has_untried_server(&self.attempts.failed, false, now)
-                || pool.available_endpoints(now).all(|it| Some(it.id) == self.last_server_id);
-            return has_no_server.then_some(OutageSign::NoServer);
-        }
-        let is_dropped = failure.is_dropped() && self.attempts.has_new_connection.get();
-        let fails_everywhere =
-            || pool.available_endpoints(now).all(|it| it.outcomes.has_failed_last());
-        (is_dropped && fails_everywhere()).then_some(OutageSign::DroppedRequest)
+                || pool.available_endpoints(now).all(|it| Some(it.id) == self.last_server_id))
     }
 
-    fn record_outage_sign(
+    fn record_outage(
         &self,
         service: &Service,
         pool: &ServerPool,
-        sign: OutageSign,
         seen_at: Instant,
     ) -> Option<Arc<Outage>> {
         let held_until = self.hold.as_ref().map(|hold| hold.terms.deadline);
         let began_at = marked_down_at(pool).unwrap_or(seen_at);
-        self.worker.workers.outages.record_sign((&service.name, pool), sign, began_at, held_until)
+        self.worker.workers.outages.record_failure((&service.name, pool), began_at, held_until)
     }
 
     /// Returns `false` if waiting is unsafe or pointless, or if something else can respond now.
@@ -288,7 +272,8 @@ impl ExchangeDriver<'_> {
 fn marked_down_at(pool: &ServerPool) -> Option<Instant> {
     let now = Instant::now();
     let coarse_now = CoarseInstant::from_instant(now);
-    let ages = pool.expected_endpoints(coarse_now).map(|endpoint| {
+    let ages = pool.expected_servers(coarse_now).map(|index| {
+        let endpoint = pool.endpoint(index);
         let outage = endpoint.last_failures.outage().filter(|_| !endpoint.health.is_up(coarse_now));
         outage?.time.elapsed().ok()
     });

@@ -57,8 +57,8 @@ impl<'s> ExchangeDriver<'s> {
         if balancer.pool.has_prefix_cookie() {
             self.keep_original(exchange);
         }
-        if !balancer.pool.is_answering()
-            && let Some(outage) = self.outage_to_join(service, &balancer.pool)
+        if !balancer.pool.track_record().is_answering()
+            && let Some(outage) = self.enter_outage(service, balancer)
             && Box::pin(self.hold(&outage, service, exchange)).await == AfterHold::Stop
         {
             return true;
@@ -230,8 +230,6 @@ impl<'s> ExchangeDriver<'s> {
             history: &self.attempts,
             progress: AttemptProgress::new(&balancer.pool),
         };
-        self.attempts.has_new_connection.set(false);
-        let was_answering = balancer.pool.is_answering();
         let tracker =
             balancer.pool.needs_feedback().then(|| RequestTracker::begin(&attempt, in_flight));
         let has_prefix = balancer.pool.has_prefix_cookie();
@@ -249,9 +247,9 @@ impl<'s> ExchangeDriver<'s> {
             forward(&attempt, request).await
         };
         if balancer_feedback::record_result(&attempt, request, &result)
-            && !balancer.pool.is_answering()
+            && !balancer.pool.track_record().is_answering()
         {
-            worker.workers.outages.record_answer(&service.name, &balancer.pool, was_answering);
+            worker.workers.outages.record_answer(&service.name, &balancer.pool, &server.endpoint);
         }
         // The braces move the tracker, which ends its borrow here.
         if let Some(tracker) = { tracker } {

@@ -67,8 +67,6 @@ pub(crate) struct AttemptHistory<'s> {
     pub(crate) has_moved: Cell<bool>,
     /// Set by an attempt that gives way to another.
     pub(crate) reroute: Cell<Option<Reroute>>,
-    /// Whether the last attempt has opened its connection.
-    pub(crate) has_new_connection: Cell<bool>,
     /// When the last attempt began to wait for a slot, if it had to.
     pub(crate) queued_at: Cell<Option<CoarseInstant>>,
 }
@@ -135,15 +133,35 @@ impl Attempt<'_> {
         // This timeout includes the upload.
         let is_slow_client =
             failure.reason == ReasonCode::AttemptTimeout && self.downstream.is_awaiting_upload();
-        blames_endpoint(failure, &self.server.endpoint, is_port_range) && !is_slow_client
+        // The request has not tried to connect.
+        let is_withheld = failure.is_unreachable()
+            && self.server.endpoint.health.reachability.awaits_probe(self.now());
+        blames_endpoint(failure, &self.server.endpoint, is_port_range)
+            && !is_slow_client
+            && !is_withheld
     }
 
     /// Diverts new clients from the server until a background probe connects.
     pub(crate) fn suspect_server(&self) {
         if self.has_peers() {
-            let LoadBalancer { pool, transport, .. } = self.balancer;
-            let name = transport.server_name.as_ref().unwrap_or(&self.server.host);
-            recovery_probes::start(pool, self.index, &transport.tls, name);
+            self.probe_server();
+        }
+    }
+
+    /// The same for a server that may have no peers.
+    pub(crate) fn probe_server(&self) {
+        let LoadBalancer { pool, transport, .. } = self.balancer;
+        let name = transport.server_name.as_ref().unwrap_or(&self.server.host);
+        recovery_probes::start(pool, self.index, &transport.tls, name);
+    }
+
+    /// Has the prober find out whether the server is restarting, if requests could then wait.
+    #[cold]
+    pub(crate) fn watch_server(&self) {
+        if !self.server.endpoint.uses_client_port
+            && let Some(deadline) = self.worker.workers.outages.deadline(&self.balancer.pool)
+        {
+            recovery_probes::watch(self.worker, self.balancer, self.index, deadline);
         }
     }
 

@@ -128,6 +128,9 @@ fn record_failure(attempt: &Attempt<'_>, result: &Result<Response, ProxyError>) 
         }
     }
     endpoint.totals.request_errors.fetch_add(1, Ordering::Relaxed);
+    if result.as_ref().is_err_and(|it| it.is_dropped() || it.reason == ReasonCode::ConnectRefused) {
+        attempt.watch_server();
+    }
     if let Err(failure) = result
         && failure.is_unreachable()
     {

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use balance::DrainPhase;
+use balance::{CoarseInstant, DrainPhase};
 use codec::proxy_protocol::{self, ProxyProtocolVersion};
 use exchange::ProxyError;
 use routing::{Endpoint, HttpServersTransport, Server, ServerUrlScheme};
@@ -24,6 +24,10 @@ use crate::upstream::non_multiplexed::connection::Connection;
 
 /// Upstream TLS handshake timeout. Go's value.
 pub(crate) const SERVER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a new connection waits for a probe. One that passes takes about 200 ms.
+const PROBE_WAIT_MAX: Duration = Duration::from_millis(500);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The ALPN protocols offered to an upstream.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +66,9 @@ pub(crate) async fn connect_socket(
     protocols: AlpnOffer,
     loop_count: Option<&HopCount>,
 ) -> Result<(Socket, Option<Box<SelfConnection>>), ProxyError> {
+    if server.endpoint.health.reachability.awaits_probe(CoarseInstant::MIN) {
+        Box::pin(await_probe(&server.endpoint)).await?;
+    }
     let (started_at, connecting) = (Instant::now(), PendingConnect::register(&server.endpoint));
     let mut stream = dial(server, client, transport.dial_timeout).await?;
     // Register before the handshake, because routers on the path may not wait for more data.
@@ -73,6 +80,22 @@ pub(crate) async fn connect_socket(
     let socket = handshake_if_tls(stream, server, transport, protocols).await?;
     server.endpoint.record_connected(started_at.elapsed());
     Ok((socket, self_connection))
+}
+
+/// Waits until a probe has found the application. A port without one would lose the request.
+async fn await_probe(endpoint: &Endpoint) -> Result<(), ProxyError> {
+    let started_at = Instant::now();
+    loop {
+        let now = CoarseInstant::from_instant(Instant::now());
+        if !endpoint.health.reachability.awaits_probe(now) {
+            return Ok(());
+        }
+        if endpoint.state(now).is_unreachable() || started_at.elapsed() >= PROBE_WAIT_MAX {
+            return Err(ProxyError::before_sending(ReasonCode::ConnectRefused)
+                .with_detail("the server refuses or closes new connections"));
+        }
+        tokio::time::sleep(PROBE_POLL_INTERVAL).await;
+    }
 }
 
 /// Starts a connection with the PROXY protocol.

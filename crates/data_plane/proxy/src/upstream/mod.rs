@@ -7,6 +7,7 @@
 //! (`response_timer.rs`). `attempt.rs` decides whether the request may leave it, and
 //! `recovery_probes.rs` probes it. `balance::reachability` decides whether it is gone.
 
+mod application_probe;
 pub(crate) mod attempt;
 mod attempt_deadlines;
 pub(crate) mod balancer_feedback;

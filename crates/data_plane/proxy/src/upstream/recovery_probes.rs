@@ -1,7 +1,7 @@
-//! Probes a suspect server in the background, so that no client has to.
+//! A server's one prober, which finds out in the background when it works, so that no client has to.
 //!
-//! A probe is a TCP handshake, and a TLS handshake where the server uses TLS. This file does the
-//! I/O, and `balance::reachability` decides.
+//! A probe is a TCP handshake, and a TLS handshake where the server uses TLS. For a watched server,
+//! it is that of `application_probe.rs`. This file does the I/O, and `balance::reachability` decides.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -9,19 +9,21 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use balance::reachability::{
-    PROBE_TIMEOUT, ProbeAction, ProbeOutcome, ProberId, ServerEvent, SignOfLife,
-    accepts_early_keep_alive,
+    PROBE_TIMEOUT, ProbeAction, ProbeOutcome, ProberId, SignOfLife, accepts_early_keep_alive,
 };
-use balance::{AdminState, CoarseInstant, HealthStatus};
-use routing::{Endpoint, Reachability, ServerPool};
+use balance::{AdminState, CoarseInstant};
+use routing::{Endpoint, LoadBalancer, Reachability, ServerPool};
 use rustls::ClientConfig;
 use telemetry::{ReasonCode, redact_url};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
 use crate::net::{ConnectMode, DialedStream, KeepAliveGuard, KeepAlivePace, SharedSocket};
+use crate::upstream::application_probe::{self, ProbeFailure};
 use crate::upstream::balancer_feedback::record_outcome;
-use crate::upstream::connect::{ClientAddresses, connect_with_timeout, handshake_tls};
+use crate::upstream::connect::{connect_with_timeout, handshake_tls};
+use crate::worker::Worker;
+use crate::worker_pool::WorkerPool;
 
 /// The connections that one check inspects, so that it cannot block a worker.
 const INSPECTED_MAX: usize = 256;
@@ -30,6 +32,8 @@ const ASKED_MAX: usize = 8;
 /// How long a probe's connection waits for the server to close it, and how much it discards.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(60);
 const LINGER_BYTES_MAX: u64 = 64 << 10;
+/// How long a server stays watched after the last reason for it.
+const WATCH_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Marks a server as suspect, and probes it unless a task already does.
 pub(crate) fn start(
@@ -40,18 +44,23 @@ pub(crate) fn start(
 ) {
     let endpoint = pool.endpoint(index);
     let answer_time = endpoint.connect_time.hedge_delay();
-    let Some(id) = endpoint.health.reachability.update(|it| it.suspect(answer_time, now())) else {
-        return;
-    };
-    let prober = Prober {
-        id,
-        pool: Arc::downgrade(pool),
-        index,
-        name: redact_url(pool.server_name(index)).into(),
-        tls: endpoint.is_tls.then(|| (Arc::clone(tls), Arc::clone(server_name))),
-        has_marked_down: Cell::new(false),
-    };
-    tokio::task::spawn_local(Rc::new(prober).run(Arc::clone(endpoint)));
+    if let Some(id) = endpoint.health.reachability.update(|it| it.suspect(answer_time, now())) {
+        Prober::new(id, pool, index, (tls, server_name)).spawn(endpoint);
+    }
+}
+
+/// Watches an HTTP server that may be restarting, at most until `deadline`.
+pub(crate) fn watch(worker: &Worker, balancer: &LoadBalancer, index: usize, deadline: Instant) {
+    let LoadBalancer { pool, transport, servers, .. } = balancer;
+    let endpoint = pool.endpoint(index);
+    let until = CoarseInstant::from_instant(deadline.min(Instant::now() + WATCH_TIME_MAX));
+    let answer_time = endpoint.connect_time.hedge_delay();
+    if let Some(id) = endpoint.health.reachability.update(|it| it.watch(until, answer_time, now()))
+    {
+        let name = transport.server_name.as_ref().unwrap_or(&servers[index].host);
+        let prober = Prober::new(id, pool, index, (&transport.tls, name));
+        Prober { workers: Some(Arc::clone(&worker.workers)), ..prober }.spawn(endpoint);
+    }
 }
 
 /// Returns `true` if a probe can tell when this failure to connect is over.
@@ -62,20 +71,6 @@ pub(crate) fn detects(reason: ReasonCode) -> bool {
     )
 }
 
-/// Finds out whether a server accepts new connections, unless another request has just asked.
-pub(super) fn open_test_connection(endpoint: &Arc<Endpoint>, client: Option<ClientAddresses>) {
-    if !endpoint.health.reachability.update(|it| it.claim_test_connection(now())) {
-        return;
-    }
-    let endpoint = Arc::clone(endpoint);
-    tokio::task::spawn_local(async move {
-        if let Ok(stream) = connect(&endpoint, client).await {
-            endpoint.health.reachability.record(ServerEvent::TestConnected, now());
-            tokio::task::spawn_local(close_after_server(stream));
-        }
-    });
-}
-
 struct Prober {
     id: ProberId,
     pool: Weak<ServerPool>,
@@ -84,9 +79,37 @@ struct Prober {
     tls: Option<(Arc<ClientConfig>, Arc<str>)>,
     /// Whether its probes have tripped the passive health check.
     has_marked_down: Cell<bool>,
+    /// Whether a probe is waiting to see what the port does with its connection.
+    has_open_probe: Cell<bool>,
+    service: Box<str>,
+    /// Set for a watch, which must end as soon as the server has left the active configuration.
+    workers: Option<Arc<WorkerPool>>,
 }
 
 impl Prober {
+    fn new(
+        id: ProberId,
+        pool: &Arc<ServerPool>,
+        index: usize,
+        (tls, server_name): (&Arc<ClientConfig>, &Arc<str>),
+    ) -> Self {
+        Self {
+            id,
+            pool: Arc::downgrade(pool),
+            index,
+            name: redact_url(pool.server_name(index)).into(),
+            tls: pool.endpoint(index).is_tls.then(|| (Arc::clone(tls), Arc::clone(server_name))),
+            has_marked_down: Cell::new(false),
+            has_open_probe: Cell::new(false),
+            service: pool.service_name().into(),
+            workers: None,
+        }
+    }
+
+    fn spawn(self, endpoint: &Arc<Endpoint>) {
+        tokio::task::spawn_local(Rc::new(self).run(Arc::clone(endpoint)));
+    }
+
     async fn run(self: Rc<Self>, endpoint: Arc<Endpoint>) {
         // A lost DNS packet says nothing about the server.
         endpoint.resolve(false).await;
@@ -95,7 +118,8 @@ impl Prober {
         loop {
             // Each pending probe holds a reference too.
             while probes.try_join_next().is_some() {}
-            let is_removed = Arc::strong_count(&endpoint) <= 1 + probes.len();
+            let is_removed = Arc::strong_count(&endpoint) <= 1 + probes.len()
+                || self.workers.is_some() && self.current_pool(&endpoint).is_none();
             if is_removed || endpoint.overrides.admin_state() == AdminState::Maint {
                 return reachability.reset();
             }
@@ -116,48 +140,91 @@ impl Prober {
     }
 
     async fn probe(self: Rc<Self>, endpoint: Arc<Endpoint>) {
-        let started_at = Instant::now();
-        let health = &endpoint.health;
-        let record =
-            |outcome| health.reachability.update(|it| it.handle_probe(self.id, outcome, now()));
-        let outcome = match (connect(&endpoint, None).await, &self.tls) {
-            (Ok(stream), Some((config, name))) => {
-                record(ProbeOutcome::Inconclusive);
-                // A rejected handshake is an answer too. The probe sends no PROXY header, for example.
-                match handshake_tls(stream, config, name).await {
-                    Err(failure) if failure.is_upstream_timeout() => return,
-                    _ => ProbeOutcome::Succeeded,
-                }
-            }
-            (Ok(stream), None) => {
-                tokio::task::spawn_local(close_after_server(stream));
-                ProbeOutcome::Succeeded
-            }
-            (Err(ReasonCode::ConnectRefused), _) if endpoint.uses_client_port => {
-                ProbeOutcome::Succeeded
-            }
-            (Err(ReasonCode::ConnectRefused), _) => {
-                ProbeOutcome::Refused { demanded_at: health.reachability.demanded_at() }
-            }
-            (Err(ReasonCode::DescriptorsExhausted | ReasonCode::PortsExhausted), _) => {
-                ProbeOutcome::Inconclusive
-            }
-            (Err(_), _) => return,
+        let (health, pool) = (&endpoint.health, || self.current_pool(&endpoint));
+        let is_watched = health.reachability.machine().is_watched(now());
+        let outcome = if !is_watched {
+            self.probe_machine(&endpoint).await
+        } else if self.has_open_probe.get()
+            || pool().is_some_and(|pool| pool.awaits_health_check(&endpoint, now()))
+        {
+            Some(ProbeOutcome::Inconclusive)
+        } else {
+            self.probe_application(&endpoint).await
         };
-        let Some(actions) = record(outcome) else { return };
-        self.report(&endpoint, &actions);
-        if matches!(outcome, ProbeOutcome::Succeeded) {
-            endpoint.connect_time.record(started_at.elapsed());
-            // An active check marks a server down without an end.
-            if self.has_marked_down.get()
-                && matches!(
-                    health.snapshot(now()).status,
-                    HealthStatus::Down { remaining: Some(_) }
-                )
-            {
-                health.mark_up(now());
-            }
+        let Some(outcome) = outcome else { return };
+        // First, so that no held request finds the server down for good.
+        if matches!(outcome, ProbeOutcome::Succeeded)
+            && pool().is_some_and(|pool| self.ends_passive_outage(&pool, &endpoint, is_watched))
+        {
+            health.mark_up(now());
         }
+        self.record(&endpoint, outcome);
+    }
+
+    /// Returns `None` if the probe has got no answer.
+    async fn probe_machine(&self, endpoint: &Endpoint) -> Option<ProbeOutcome> {
+        let (started_at, mode) = (Instant::now(), ConnectMode::EitherSendsFirst);
+        let stream = match connect_with_timeout(endpoint, None, mode, Some(PROBE_TIMEOUT)).await {
+            Ok(stream) => stream,
+            Err(failure) => return connect_outcome(endpoint, failure.reason),
+        };
+        if let Some((config, name)) = &self.tls {
+            self.record(endpoint, ProbeOutcome::Inconclusive);
+            // A rejected handshake is an answer too. The probe sends no PROXY header, for example.
+            if handshake_tls(stream, config, name).await.is_err_and(|it| it.is_upstream_timeout()) {
+                return None;
+            }
+        } else {
+            tokio::task::spawn_local(close_after_server(stream));
+        }
+        endpoint.connect_time.record(started_at.elapsed());
+        Some(ProbeOutcome::Succeeded)
+    }
+
+    async fn probe_application(&self, endpoint: &Endpoint) -> Option<ProbeOutcome> {
+        let result = application_probe::probe(endpoint, || self.has_open_probe.set(true)).await;
+        self.has_open_probe.set(false);
+        match result {
+            Ok(()) => Some(ProbeOutcome::Succeeded),
+            Err(ProbeFailure::Closed) if endpoint.has_idle_connection(now()) => {
+                Some(ProbeOutcome::Full)
+            }
+            // The hostname of a stopped container does not resolve.
+            Err(ProbeFailure::Closed | ProbeFailure::NoConnection(ReasonCode::DnsFailed)) => {
+                connect_outcome(endpoint, ReasonCode::ConnectRefused)
+            }
+            Err(ProbeFailure::NoConnection(reason)) => connect_outcome(endpoint, reason),
+        }
+    }
+
+    fn record(&self, endpoint: &Endpoint, outcome: ProbeOutcome) {
+        let reachability = &endpoint.health.reachability;
+        let actions = reachability.update(|it| it.handle_probe(self.id, outcome, now()));
+        self.report(endpoint, &actions.unwrap_or_default());
+    }
+
+    /// Returns the newest version of the server's pool that this prober can find.
+    fn current_pool(&self, endpoint: &Endpoint) -> Option<Arc<ServerPool>> {
+        let Some(workers) = &self.workers else { return self.pool.upgrade() };
+        let snapshot = workers.snapshot.load();
+        let LoadBalancer { pool, servers, .. } = snapshot.load_balancer(&self.service)?;
+        servers.iter().any(|it| it.endpoint.id == endpoint.id).then(|| Arc::clone(pool))
+    }
+
+    /// Returns `true` if a passing probe overrules the passive health check: if only probes have
+    /// tripped that, or if a service's last server is back from a restart. It never overrules a
+    /// server's `healthCheck`.
+    fn ends_passive_outage(
+        &self,
+        pool: &ServerPool,
+        endpoint: &Endpoint,
+        is_watched: bool,
+    ) -> bool {
+        let has_restarted = is_watched
+            && endpoint.health.reachability.worst_state().is_unreachable()
+            && pool.reachability(now()) == Reachability::Down;
+        (self.has_marked_down.get() || has_restarted)
+            && pool.health_checks().get(endpoint).is_none()
     }
 
     /// Informs the log and the passive health check.
@@ -179,13 +246,18 @@ impl Prober {
     }
 }
 
-async fn connect(
-    endpoint: &Endpoint,
-    client: Option<ClientAddresses>,
-) -> Result<DialedStream, ReasonCode> {
-    let connecting =
-        connect_with_timeout(endpoint, client, ConnectMode::EitherSendsFirst, Some(PROBE_TIMEOUT));
-    connecting.await.map_err(|failure| failure.reason)
+/// Returns the outcome of a probe that has failed to connect, or `None` if it has got no answer.
+fn connect_outcome(endpoint: &Endpoint, reason: ReasonCode) -> Option<ProbeOutcome> {
+    match reason {
+        ReasonCode::ConnectRefused if endpoint.uses_client_port => Some(ProbeOutcome::Succeeded),
+        ReasonCode::ConnectRefused => {
+            Some(ProbeOutcome::Refused { demanded_at: endpoint.health.reachability.demanded_at() })
+        }
+        ReasonCode::DescriptorsExhausted | ReasonCode::PortsExhausted => {
+            Some(ProbeOutcome::Inconclusive)
+        }
+        _ => None,
+    }
 }
 
 /// Ends a probe's connection, but keeps its socket until the server has accepted and closed it.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use exchange::{ProxyError, Request, Response};
 use telemetry::ReasonCode;
 
-use crate::holding::{OutageSign, probes};
+use crate::upstream::application_probe::{self, ProbeFailure};
 use crate::upstream::attempt::Attempt;
 use crate::upstream::forward::forward_unpooled;
 use crate::upstream::non_multiplexed::connection::Connection;
@@ -117,16 +117,16 @@ pub(super) async fn recover(
 
 /// Describes the absence of the server's application, unless the request may have caused it.
 async fn absence(attempt: &Attempt<'_>, is_unread: bool) -> Option<&'static str> {
-    let mut outcome = probes::probe(&attempt.server.endpoint).await;
-    if outcome == Err(OutageSign::DroppedProbe) {
+    let mut outcome = application_probe::probe(&attempt.server.endpoint, || ()).await;
+    if matches!(outcome, Err(ProbeFailure::Closed)) {
         // A process that is exiting also closes one last connection.
-        outcome = probes::probe(&attempt.server.endpoint).await;
+        outcome = application_probe::probe(&attempt.server.endpoint, || ()).await;
     }
     match outcome {
         Ok(()) => None,
         // A forwarder such as Docker's published port reads each request itself. Behind it, a graceful
         // stop cannot be told from a crash.
-        Err(OutageSign::DroppedProbe) => Some("the port closes each connection"),
+        Err(ProbeFailure::Closed) => Some("the port closes each connection"),
         Err(_) => is_unread.then_some("the server has stopped"),
     }
 }

@@ -21,7 +21,6 @@ use crate::coarse_clock::DeadlineTimer;
 use crate::net::{KeepAliveGuard, KeepAlivePace, Socket};
 use crate::upstream::attempt::{Attempt, Reroute};
 use crate::upstream::balancer_feedback::record_wait;
-use crate::upstream::recovery_probes;
 use crate::upstream::resend::{self, CloseEvidence};
 
 const FIRST_CHECK: Duration = routing::ReportedWait::FIRST_CHECK;
@@ -225,8 +224,8 @@ impl<'a> ResponseTimer<'a> {
             }
             return Ok(request.check_interval());
         };
-        let test_connected_at = || endpoint.health.reachability.machine().test_connected_at();
-        let check = self.watch.check(request, &delivery, test_connected_at, now);
+        let probe_passed_at = || endpoint.health.reachability.machine().probe_passed_at();
+        let check = self.watch.check(request, &delivery, probe_passed_at, now);
         if !delivery.is_unacknowledged {
             self.pace_keep_alive(request);
         }
@@ -264,7 +263,7 @@ impl<'a> ResponseTimer<'a> {
 
     /// Fails if the request is better off on another connection.
     fn leave_dropped_connection(&self, check: DeliveryCheck) -> Result<(), ProxyError> {
-        let Attempt { server, connections, history, .. } = self.attempt;
+        let history = self.attempt.history;
         if check.is_stale && history.may_duplicate() && self.connection.is_reused() {
             let detail = "a pooled connection stopped acknowledging data";
             return Err(self.abandon(ReasonCode::UpstreamResetBeforeHeaders, detail));
@@ -277,8 +276,8 @@ impl<'a> ResponseTimer<'a> {
             let detail = "the connection stopped acknowledging data, although new ones work";
             return Err(self.abandon(ReasonCode::UpstreamUnresponsive, detail));
         }
-        if check.needs_test_connection {
-            recovery_probes::open_test_connection(&server.endpoint, connections.client);
+        if check.needs_probe {
+            self.attempt.probe_server();
         }
         Ok(())
     }

@@ -154,7 +154,7 @@ pub(super) fn build(
         avoids_failing_servers,
         needs_response_events: avoids_failing_servers || is_sticky && members.len() > 1,
         hold_timeout: settings.hold_timeout,
-        is_answering: old.map_or_else(Arc::default, |old| Arc::clone(&old.is_answering)),
+        track_record: old.map_or_else(Arc::default, |old| Arc::clone(&old.track_record)),
         health_checks: PoolHealthChecks::new(
             members.iter().filter_map(|it| Some((it.endpoint.id, it.check.clone()?))),
         ),

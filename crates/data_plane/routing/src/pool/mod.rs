@@ -15,7 +15,6 @@ mod tests;
 mod zones;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::{ArcSwap, Guard};
@@ -27,6 +26,7 @@ use exchange::ProxyError;
 pub use self::avoidance::{ReportedWait, WaitCheck};
 pub use self::feedback::{Ejection, PassiveHealthCheck, RetryBudget};
 pub use self::queue::QueueError;
+pub use self::restart::TrackRecord;
 pub use self::selection::{Pick, PickContext, Reachability, SessionRole, TrialRequest};
 pub use self::status::{MemberStatus, PickPreview, PickReason};
 use crate::shared_counts::ReplicatedStickTable;
@@ -97,7 +97,7 @@ pub(crate) struct PoolPolicy {
     pub(crate) avoids_failing_servers: bool,
     pub(crate) needs_response_events: bool,
     pub(crate) hold_timeout: Duration,
-    pub(crate) is_answering: Arc<AtomicBool>,
+    pub(crate) track_record: Arc<TrackRecord>,
     pub(crate) passive_check: Option<PassiveHealthCheck>,
     pub(crate) health_checks: PoolHealthChecks,
     pub(crate) outlier_detection: Option<OutlierDetection>,

@@ -1,14 +1,44 @@
 //! Whether requests may wait for a pool that has lost its servers. The waiting itself is in
 //! `crates/data_plane/proxy/src/holding/`.
 
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use balance::{CoarseInstant, HealthStatus};
 
-use super::{Member, ServerPool};
+use super::ServerPool;
 use crate::Endpoint;
+
+/// What a service's past says about holding its requests. All versions of a pool share it.
+#[derive(Default)]
+pub struct TrackRecord {
+    has_worked: AtomicBool,
+    is_answering: AtomicBool,
+}
+
+impl TrackRecord {
+    /// Returns `true` if the service has served a request, and no request has met an outage since.
+    pub fn has_worked(&self) -> bool {
+        self.has_worked.load(Relaxed)
+    }
+
+    /// Sets [`Self::has_worked`], and returns its previous value.
+    pub fn replace_has_worked(&self, has_worked: bool) -> bool {
+        self.has_worked.swap(has_worked, Relaxed)
+    }
+
+    /// Returns `true` if the service has served a request since its last outage began. Its requests
+    /// then need not look for one.
+    #[inline]
+    pub fn is_answering(&self) -> bool {
+        self.is_answering.load(Relaxed)
+    }
+
+    pub fn set_is_answering(&self, is_answering: bool) {
+        self.is_answering.store(is_answering, Relaxed);
+    }
+}
 
 impl ServerPool {
     /// Returns `holdTimeout`. Zero holds no request.
@@ -16,43 +46,62 @@ impl ServerPool {
         self.policy.hold_timeout
     }
 
-    /// Returns `true` if the service has served a request since its last outage began.
     #[inline]
-    pub fn is_answering(&self) -> bool {
-        self.policy.is_answering.load(Relaxed)
+    pub fn track_record(&self) -> &TrackRecord {
+        &self.policy.track_record
     }
 
-    /// Sets [`Self::is_answering`] for all versions of the pool, and returns its previous value.
-    pub fn replace_is_answering(&self, is_answering: bool) -> bool {
-        self.policy.is_answering.swap(is_answering, Relaxed)
+    /// Returns `true` if the provider lists no server, or only terminating pods.
+    pub fn is_vacant(&self) -> bool {
+        self.members.iter().all(|member| member.is_terminating)
     }
 
     /// Returns `false` if waiting is pointless, because an operator or a passive health check has
     /// taken all servers out of service.
     pub fn expects_server(&self, now: CoarseInstant) -> bool {
-        // A terminating pod has a successor.
-        self.members.iter().all(|member| member.is_terminating)
-            || self.expected_endpoints(now).next().is_some()
+        self.is_vacant() || self.expected_servers(now).next().is_some()
     }
 
-    /// Returns the servers that get requests as soon as they work.
-    pub fn expected_endpoints(&self, now: CoarseInstant) -> impl Iterator<Item = &Arc<Endpoint>> {
-        let is_expected = move |index: &usize| {
-            let Member { endpoint, .. } = &self.members[*index];
-            let status = endpoint.health.snapshot(now).status;
-            let is_passively_down = matches!(status, HealthStatus::Down { remaining: Some(_) });
+    /// Returns the indexes of the servers that get requests as soon as they work.
+    pub fn expected_servers(&self, now: CoarseInstant) -> impl Iterator<Item = usize> {
+        self.indexes().filter(move |index| {
+            let endpoint = self.endpoint(*index);
+            let reachability = &endpoint.health.reachability;
+            // A restart trips a passive check too. The first probe tells it from bad responses.
+            let may_be_restarting = || {
+                reachability.worst_state().is_unreachable()
+                    || reachability.machine().is_watched(now) && !reachability.awaits_probe(now)
+            };
             // Most ports of a range are closed, so no probe can tell that such a server is back.
-            self.is_in_rotation(*index) && !is_passively_down && !endpoint.uses_client_port
-        };
-        self.indexes().filter(is_expected).map(|index| self.endpoint(index))
+            self.is_in_rotation(*index)
+                && !endpoint.uses_client_port
+                && (!is_passively_down(endpoint, now) || may_be_restarting())
+        })
     }
 
-    /// Returns `true` if a server is out of rotation, but may still serve its sticky clients.
-    pub fn has_draining_server(&self, now: CoarseInstant) -> bool {
-        let state = self.state();
-        (state.sticky.is_some() || self.stick_table().is_some())
-            && self.indexes().any(|index| {
-                !self.is_in_rotation(index) && self.endpoint(index).keeps_sticky_client(now, &[])
-            })
+    /// Returns `true` if a server can take a held request, over a new connection or a pooled one.
+    pub fn has_working_server(&self, now: CoarseInstant) -> bool {
+        self.expected_servers(now).map(|index| self.endpoint(index)).any(|endpoint| {
+            let health = &endpoint.health;
+            health.is_up(now)
+                && !health.is_unverified()
+                && !endpoint.state(now).is_unreachable()
+                && (!health.reachability.awaits_probe(now) || endpoint.has_idle_connection(now))
+        })
     }
+
+    /// Returns `true` if only its `healthCheck` can show that a server has returned.
+    pub fn awaits_health_check(&self, endpoint: &Endpoint, now: CoarseInstant) -> bool {
+        let health = &endpoint.health;
+        let has_yet_to_pass = match is_passively_down(endpoint, now) {
+            true => health.reachability.worst_state().is_unreachable(),
+            false => !health.is_up(now) || health.is_unverified(),
+        };
+        has_yet_to_pass && self.health_checks().get(endpoint).is_some()
+    }
+}
+
+/// An active check marks a server down without an end.
+fn is_passively_down(endpoint: &Endpoint, now: CoarseInstant) -> bool {
+    matches!(endpoint.health.snapshot(now).status, HealthStatus::Down { remaining: Some(_) })
 }

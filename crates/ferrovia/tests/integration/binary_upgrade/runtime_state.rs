@@ -72,6 +72,23 @@ fn only_reaches(site: &Site, name: &str) -> bool {
 }
 
 #[test]
+fn service_that_has_worked_before_an_upgrade_holds_its_first_request_after_it() {
+    if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
+        return;
+    }
+    let (site, closed) = (Site::prepare(), ReservedPort::reserve().expect("a free port"));
+    write_routes(&site, NO_EFFECT, &format!("servers: [{}]", Upstream::start("a").server(1)));
+    site.configure("file: {", "file: {watch: false, ");
+    let proxy = site.start();
+    assert!(only_reaches(&site, "a"));
+    let stopped = format!("holdTimeout: 500ms, servers: [{{url: 'http://{}'}}]", closed.address());
+    write_routes(&site, NO_EFFECT, &stopped);
+    replace(&proxy);
+    assert_eq!(site.status("/x"), Some(502));
+    eventually_within("a hold", TIMEOUT, || proxy.read_log().contains("holding its requests"));
+}
+
+#[test]
 fn unhealthy_server_stays_down_after_an_upgrade_until_its_health_check_passes() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;

@@ -11,15 +11,15 @@ use super::{Host, answer, routes, send, start};
 use crate::binary::ferrovia;
 
 /// A site whose only server has answered, and then stopped.
-struct StoppedSite {
-    proxy: RunningProxy,
+pub(super) struct StoppedSite {
+    pub(super) proxy: RunningProxy,
     routes: Value,
-    port: ReservedPort,
+    pub(super) port: ReservedPort,
 }
 
 impl StoppedSite {
     /// Unless `options` say otherwise, a request is held for longer than any test waits.
-    fn new(mut options: Value, edit: impl FnOnce(&mut Value)) -> Self {
+    pub(super) fn new(mut options: Value, edit: impl FnOnce(&mut Value)) -> Self {
         let port = ReservedPort::reserve().expect("a free port");
         let old = Host::start_at("a", port.address());
         if options["holdTimeout"].is_null() {
@@ -39,7 +39,7 @@ impl StoppedSite {
     }
 }
 
-fn await_hold(proxy: &RunningProxy) {
+pub(super) fn await_hold(proxy: &RunningProxy) {
     eventually("a request is held", || proxy.log().contains("holding its requests"));
 }
 
@@ -115,12 +115,9 @@ fn holding_ends_with_its_timeout_and_returns_once_the_service_has_worked() {
 }
 
 #[test]
-fn request_is_not_held_if_the_operator_has_decided_otherwise() {
-    let passive = json!({"passiveHealthCheck": {"maxFailedAttempts": 1}});
-    for options in [json!({"holdTimeout": 0}), passive] {
-        let site = StoppedSite::new(options, |_| {});
-        assert_eq!(answer(send(&site.proxy, "GET /", "")), "502");
-    }
+fn request_is_not_held_if_the_operator_has_turned_holding_off() {
+    let site = StoppedSite::new(json!({"holdTimeout": 0}), |_| {});
+    assert_eq!(answer(send(&site.proxy, "GET /", "")), "502");
 }
 
 #[test]

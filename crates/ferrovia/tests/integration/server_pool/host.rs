@@ -19,6 +19,7 @@ struct State {
     heads: Mutex<Vec<String>>,
     released: OnceLock<()>,
     listener: OnceLock<TcpListener>,
+    is_full: OnceLock<()>,
 }
 
 impl Host {
@@ -30,6 +31,9 @@ impl Host {
 
     pub(super) fn start_at(name: &'static str, address: SocketAddr) -> Self {
         Self::listen(address, move |stream, state| {
+            if state.is_full.get().is_some() {
+                return Ok(());
+            }
             let mut reader = BufReader::new(stream);
             loop {
                 let mut head = String::new();
@@ -121,6 +125,11 @@ impl Host {
         for stream in &*self.state.connections.lock().expect("a lock") {
             system::drop_incoming_packets(stream, drops).expect("a filter");
         }
+    }
+
+    /// Closes each further connection at once, like a server at its limit.
+    pub(super) fn close_new_connections(&self) {
+        self.state.is_full.get_or_init(|| ());
     }
 
     /// Closes the port and all connections.

@@ -3,6 +3,7 @@
 mod avoidance;
 mod changes;
 mod holding;
+mod holding_conditions;
 mod host;
 mod options;
 mod resending;

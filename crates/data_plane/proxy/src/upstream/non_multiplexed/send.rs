@@ -33,7 +33,6 @@ pub(crate) async fn send(
     request: &mut Request,
     lease: ConnectionLease,
 ) -> Result<Response, ProxyError> {
-    attempt.history.has_new_connection.set(true);
     if late_end::needs_probe(request) {
         Box::pin(late_end::probe(&mut request.body)).await;
     }
