@@ -7,9 +7,9 @@ use config::static_config::StaticConfiguration;
 use control::{ControlPlaneState, SnapshotPublisher};
 use node::DurableState;
 use proxy::DataPlane;
-use routing::RoutingSnapshot;
 use routing::compile::RuntimeStatus;
-use tokio::sync::watch;
+use routing::{RelistRequest, RoutingSnapshot};
+use tokio::sync::{mpsc, watch};
 
 /// Passes snapshots to the data plane. Neither plane depends on the other.
 pub(crate) struct DataPlanePublisher {
@@ -20,6 +20,10 @@ pub(crate) struct DataPlanePublisher {
 impl SnapshotPublisher for DataPlanePublisher {
     fn prepare(&self, runtime: &Arc<RuntimeStatus>) {
         self.durable_state.attach_runtime(runtime);
+    }
+
+    fn accept_relist_requests(&self, requests: mpsc::UnboundedSender<RelistRequest>) {
+        self.data_plane.send_relist_requests_to(requests);
     }
 
     fn publish(&self, snapshot: Arc<RoutingSnapshot>) {

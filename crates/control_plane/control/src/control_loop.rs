@@ -5,6 +5,7 @@ mod cluster_inputs;
 mod handle;
 mod name_conflicts;
 mod protection;
+mod relists;
 mod restore;
 mod status;
 #[cfg(test)]
@@ -21,7 +22,7 @@ use provider_api::{
     panic_message, sleep_until,
 };
 use storage::file_watch::WatchedFiles;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
 pub use self::borrowing::PeerCatalogs;
@@ -74,6 +75,8 @@ async fn run(
 ) {
     let update_notify = Arc::new(Notify::new());
     let built_in = Arc::new(settings.borrow().built_in.clone());
+    let (relist_sender, mut relist_requests) = mpsc::unbounded_channel();
+    publisher.accept_relist_requests(relist_sender);
     let mut running = ControlLoop::new(publisher, state, Arc::clone(&update_notify), built_in);
     let mut background = JoinSet::new();
     background.spawn(tasks::boxed(Arc::clone(&running.resolver).run_refresh_loop()));
@@ -100,10 +103,11 @@ async fn run(
                 running.apply_settings(settings);
             }
             Ok(()) = tasks_stopped.changed() => {
-                running.stop_background_tasks();
+                running.background_tasks = None;
                 store.iter().for_each(|store| store.close());
             }
             () = update_notify.notified() => running.process_provider_updates(),
+            Some(request) = relist_requests.recv() => running.request_relist(request),
             () = wait_for_change(&mut running.remote_configs) => running.process_remote_configs(),
             () = wait_for_change(&mut running.cluster_access_rules) => running.process_access_rules(),
             () = wait_for_change(&mut running.peer_catalogs) => running.is_outdated = true,
@@ -115,7 +119,7 @@ async fn run(
             () = running.lint_task.changed() => running.publish_status(),
             () = sleep_until(due) => {}
         }
-        running.apply_due_updates().await;
+        running.apply_updates_and_relists().await;
         running.check_address_lists();
     }
     if let Some(store) = store {
@@ -233,10 +237,6 @@ impl ControlLoop {
             fail_closed: Arc::default(),
             external_diagnostics: None,
         }
-    }
-
-    fn stop_background_tasks(&mut self) {
-        self.background_tasks = None;
     }
 
     /// Returns the next timer deadline.

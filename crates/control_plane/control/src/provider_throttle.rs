@@ -68,6 +68,13 @@ impl UpdateThrottle {
         }
     }
 
+    /// Lets a provider's pending update pass at once.
+    pub(crate) fn expedite(&mut self, provider: &str) {
+        if let Some(gate) = self.providers.get_mut(provider).filter(|it| it.pending.is_some()) {
+            gate.theoretical_arrival = None;
+        }
+    }
+
     /// Resets a provider's state, so that its next update passes immediately.
     pub(crate) fn reset(&mut self, provider: &str) {
         self.providers.remove(provider);

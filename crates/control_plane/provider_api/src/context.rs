@@ -77,6 +77,12 @@ impl ProviderContext {
         if self.is_stopped() { ProviderSignal::Stop } else { ProviderSignal::Reload }
     }
 
+    /// Returns the number of relists that the control plane has requested. See
+    /// [`crate::Provider::can_relist`].
+    pub fn relist_requests(&self) -> watch::Receiver<u64> {
+        self.mailbox.relist_requests.subscribe()
+    }
+
     /// Waits until the provider is asked to stop.
     pub async fn stopped(&mut self) {
         let _ = self.control_requests.wait_for(|orders| orders.is_stopped).await;
@@ -102,6 +108,7 @@ pub(crate) struct ReportMailbox {
     state: Mutex<MailboxState>,
     /// Wakes the consumer.
     notify: Arc<Notify>,
+    pub(crate) relist_requests: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -125,6 +132,7 @@ impl ReportMailbox {
         Self {
             state: Mutex::new(MailboxState { restored_sources, ..MailboxState::default() }),
             notify,
+            relist_requests: watch::Sender::new(0),
         }
     }
 

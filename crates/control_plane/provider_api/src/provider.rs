@@ -36,6 +36,12 @@ pub trait Provider: ProviderEq + Send + Sync {
         true
     }
 
+    /// Returns `true` if it lists its containers afresh for [`ProviderContext::relist_requests`], and
+    /// says so in [`UnmergedProviderConfig::relist_count`].
+    fn can_relist(&self) -> bool {
+        false
+    }
+
     /// Returns the file or directory that holds all sources, if they are local files named by their
     /// paths. Only such sources keep their last known good version across a restart.
     fn local_root(&self) -> Option<&Path> {
@@ -88,6 +94,8 @@ pub struct UnmergedProviderConfig {
     /// Whether the provider is starting, and holds back some routes. The rest is served if there is
     /// no earlier or borrowed configuration, but the provider does not count as having delivered.
     pub is_partial: bool,
+    /// The number of relists that had been requested before the sources were read.
+    pub relist_count: u64,
     /// `None` if the provider cannot tell a failure from a removal.
     pub failed_instances: Option<Vec<FailedInstance>>,
 }

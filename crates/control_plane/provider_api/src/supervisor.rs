@@ -27,6 +27,10 @@ pub struct ProviderSupervisor {
     task: JoinHandle<()>,
     sources: SourceSet,
     status: ProviderStatusReport,
+    /// The numbers of the requested relists, each with the sender whose drop ends a wait.
+    pending_relists: Vec<(u64, oneshot::Sender<Infallible>)>,
+    /// The number of relists that the last configuration reflects.
+    relist_count: u64,
 }
 
 impl ProviderSupervisor {
@@ -48,7 +52,18 @@ impl ProviderSupervisor {
         let context = ProviderContext::new(Arc::clone(&mailbox), control_requests.subscribe());
         let task = tasks::spawn(supervise(Arc::clone(&provider), context, Arc::clone(&mailbox)));
         let status = ProviderStatusReport::starting(provider.name());
-        Self { provider, mailbox, notify, control_requests, task, sources, status }
+        let (pending_relists, relist_count) = Default::default();
+        Self {
+            provider,
+            mailbox,
+            notify,
+            control_requests,
+            task,
+            sources,
+            status,
+            pending_relists,
+            relist_count,
+        }
     }
 
     /// Replaces the provider with one that has other settings. The old configuration stays active
@@ -72,6 +87,25 @@ impl ProviderSupervisor {
     /// Makes the provider reread all sources, skipping any pending retry delay.
     pub fn reload(&self) {
         self.control_requests.send_modify(|orders| orders.reload_count += 1);
+    }
+
+    /// Makes the provider list its containers afresh. Drops `done` at once if it cannot.
+    pub fn request_relist(&mut self, done: oneshot::Sender<Infallible>) {
+        if self.provider.can_relist() {
+            self.mailbox.relist_requests.send_modify(|count| *count += 1);
+            self.pending_relists.retain(|(_, done)| !done.is_closed());
+            self.pending_relists.push((*self.mailbox.relist_requests.borrow(), done));
+        }
+    }
+
+    /// Returns `true` if a request for a relist only waits for the last update to become active.
+    pub fn has_relisted(&self) -> bool {
+        self.pending_relists.first().is_some_and(|(number, _)| *number <= self.relist_count)
+    }
+
+    /// Ends the requests for relists that the last update has met.
+    pub fn finish_relists(&mut self) {
+        self.pending_relists.retain(|(number, _)| *number > self.relist_count);
     }
 
     /// Waits until the provider has loaded all sources or fails. Returns its new configuration, if
@@ -99,6 +133,7 @@ impl ProviderSupervisor {
         let name = self.provider.name();
         let config = report.config.filter(|it| !it.is_partial || self.status.updated_at.is_none());
         let delivered = config.map(|delivery| {
+            self.relist_count = delivery.relist_count;
             catch_panic(|| self.sources.merge(name, delivery))
                 .map_err(|panic| panic_diagnostic(&panic))
         });

@@ -82,6 +82,8 @@ pub struct RequestExtensions {
     pub keeps_range: bool,
     /// See [`Request::is_repeat`].
     pub is_repeat: bool,
+    /// See [`Request::mark_body_edited`].
+    pub has_edited_body: bool,
     /// Whether an upstream has authorized this request with `X-Accel-Redirect`.
     pub is_accel_redirect: bool,
     /// The key for source-based load balancing, in place of the client address.
@@ -114,6 +116,12 @@ impl Request {
     #[inline]
     pub fn is_repeat(&self) -> bool {
         self.extensions.as_ref().is_some_and(|extensions| extensions.is_repeat)
+    }
+
+    /// Records that the body no longer has the client's content, so that the request is not routed
+    /// again with it. Buffering a body is no edit.
+    pub fn mark_body_edited(&mut self) {
+        self.extensions.get_or_insert_default().has_edited_body = true;
     }
 
     /// Creates a request without a body or headers.

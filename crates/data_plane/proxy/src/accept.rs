@@ -63,7 +63,7 @@ pub(crate) async fn serve(
                 (peer, local) = (addresses.client, addresses.destination)
             }
             HeaderOutcome::Silent(route) => {
-                decision = RouteDecision::Tcp { route, is_postgres: false, server_name: None };
+                decision = RouteDecision::Tcp { route, is_postgres: false, hello: None };
                 late_header = Some(policy);
             }
             HeaderOutcome::Closed => return,
@@ -87,7 +87,7 @@ pub(crate) async fn serve(
     match decision {
         RouteDecision::Http => {}
         RouteDecision::Closed => return,
-        RouteDecision::Tcp { route, is_postgres, server_name } => {
+        RouteDecision::Tcp { route, is_postgres, hello } => {
             let connection = Box::new(TcpConnection {
                 worker,
                 socket: wire,
@@ -99,7 +99,8 @@ pub(crate) async fn serve(
                 is_postgres,
                 late_header,
                 entry_point: settings,
-                server_name,
+                is_client_unknown: is_unknown,
+                hello,
             });
             return connection.worker.scheduler.new_share().spawn(tcp::serve(connection, route));
         }

@@ -43,6 +43,12 @@ impl ConnectionLog {
         }
     }
 
+    /// Replaces the router, after a reload has moved the connection.
+    pub(crate) fn record_router(&mut self, router: &Arc<str>, service: &Arc<str>) {
+        let (name, service) = (Arc::clone(router), Arc::clone(service));
+        self.route.router = Some(MatchedRouterRecord { name, service });
+    }
+
     /// Records the server that was reached.
     pub(crate) fn record_server(&mut self, pick: &PickedServer) {
         self.route.service = Some(Arc::clone(&pick.service));

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use http::HeaderValue;
-use routing::RoutingSnapshot;
+use routing::{RelistRequest, RoutingSnapshot};
 use socket2::SockRef;
 use telemetry::RequestObserver;
 use telemetry::metrics::{GaugeGuard, LiveGauge};
@@ -220,6 +220,11 @@ impl DataPlane {
         let previous = self.workers.snapshot.swap(snapshot);
         self.workers.broadcast(|_| WorkerCommand::Tick);
         previous
+    }
+
+    /// Lets held requests ask the control plane for a fresh list of containers.
+    pub fn send_relist_requests_to(&self, requests: mpsc::UnboundedSender<RelistRequest>) {
+        self.workers.relist_requests.get_or_init(|| requests);
     }
 
     /// Opens the HTTP/3 sockets alongside the TCP socket.

@@ -57,6 +57,7 @@
 //! - Holding requests while a service restarts: `holding/`, `http/hold.rs`; what has its turn
 //!   first: `http/alternatives.rs`
 //! - Probing a server: `upstream/recovery_probes.rs`, `upstream/application_probe.rs`
+//! - Following a reload after any wait: `http/resume.rs`, `tcp/resume.rs`
 //! - Idle connections: `upstream/pool.rs`, `upstream/idle_expiry.rs`, `upstream/idle_list.rs`
 //! - Pinned connections (NTLM): `upstream/ntlm_pinning.rs`
 //! - Closing connections to a server that is down: `upstream/server_watch.rs`;

@@ -15,6 +15,8 @@
 //! - Services and servers: `service.rs`, `endpoint.rs`
 //! - The server pool of HTTP, TCP and UDP load balancers: `pool/mod.rs`, `compile/server_pool.rs`
 //! - Avoiding a failing server: `pool/avoidance.rs`; waiting for a restart: `pool/restart.rs`
+//! - What a reload has changed for a waiting request: `service/same_steps.rs`; the routers of
+//!   containers that are away: `index/absent_routers.rs`
 //! - The progress of a drain: `server_usage.rs`
 //! - A server's last failures: `last_failure.rs`, `recent_outcomes.rs`
 //! - The request and the results of a site check: `site_check.rs`
@@ -76,7 +78,7 @@ pub use self::service::{
     ServicePickPreview, StickyPick, WeightedServices,
 };
 pub use self::shared_counts::{ReplicatedStateHandle, ReplicatedStickTable};
-pub use self::snapshot::{EntryPointRoutes, RoutingSnapshot};
+pub use self::snapshot::{EntryPointRoutes, RelistRequest, RoutingSnapshot};
 pub use self::timeouts::{AttemptTimeouts, RouterTimeouts, TimeoutOverride};
 pub use self::wait_list::{ServingOrder, Ticket, WaitList, Waiter};
 pub use config::qualified_names::{provider_of, qualify, split_name};

@@ -1,6 +1,7 @@
 //! Compiled HTTP services, which the data plane forwards to.
 
 mod same_servers;
+mod same_steps;
 #[cfg(test)]
 mod tests;
 

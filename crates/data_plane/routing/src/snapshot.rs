@@ -1,19 +1,22 @@
 //! The snapshot that the control plane passes to the data plane.
 
+use std::convert::Infallible;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use config::dynamic::{ObjectMap, TcpService};
+use config::dynamic::ObjectMap;
 use exchange::{Authority, ClientConnectionInfo, Request};
 use foldhash::HashMap;
 use http::Version;
+use tokio::sync::oneshot;
 
-use crate::compile::{Layer4ObjectInfo, ServiceInfo};
+use crate::compile::ServiceInfo;
 use crate::gateway_listener_hostnames::GatewayListenerHostnames;
+use crate::index::AbsentRouters;
 use crate::index::route::Route;
 use crate::layer4::{ConnectionRouteMatch, TcpRoutes, UdpRoute};
 use crate::rule::TcpConnectionView;
-use crate::{LoadBalancer, ReplicatedStateHandle, RouterIndex};
+use crate::{LoadBalancer, ReplicatedStateHandle, RouterIndex, Service};
 
 /// Everything that the data plane needs from one configuration. Immutable and shared by all
 /// workers.
@@ -28,9 +31,17 @@ pub struct RoutingSnapshot {
     pub replicated_states: Vec<(String, ReplicatedStateHandle)>,
     /// Whether any middleware inspects the raw request.
     pub needs_raw_head: bool,
-    /// The services by name, so that queued requests and connections find the current servers.
+    /// The services by name, so that requests that have waited find the current servers.
     pub services: ObjectMap<ServiceInfo>,
-    pub tcp_services: ObjectMap<Layer4ObjectInfo<TcpService>>,
+    /// Set by the data plane before it activates the snapshot, if any container is away.
+    pub absent_routers: OnceLock<AbsentRouters>,
+}
+
+/// The data plane's request for a snapshot with a provider's containers as they are now.
+pub struct RelistRequest {
+    pub provider: Arc<str>,
+    /// Dropped once that snapshot is active.
+    pub done: oneshot::Sender<Infallible>,
 }
 
 impl RoutingSnapshot {
@@ -40,20 +51,14 @@ impl RoutingSnapshot {
         Some(if connection.is_tls() { &routes.https } else { &routes.http })
     }
 
+    /// Returns the HTTP service with this name, if a router uses it.
+    pub fn service(&self, name: &str) -> Option<&Arc<Service>> {
+        Some(&self.services.get(name)?.compiled.as_ref()?.0)
+    }
+
     /// Returns the HTTP load balancer with this name, if a router uses it.
     pub fn load_balancer(&self, service: &str) -> Option<&LoadBalancer> {
-        self.services.get(service)?.compiled.as_ref()?.0.load_balancer()
-    }
-
-    /// Returns `true` if an HTTP load balancer has a server with this URL.
-    pub fn has_http_server(&self, service: &str, url: &str) -> bool {
-        self.load_balancer(service).is_some_and(|balancer| balancer.pool.has_server(url))
-    }
-
-    /// Returns `true` if a TCP load balancer has a server with this address.
-    pub fn has_tcp_server(&self, service: &str, address: &str) -> bool {
-        let service = self.tcp_services.get(service).and_then(|info| info.compiled.as_ref());
-        service.and_then(|it| it.0.load_balancer()).is_some_and(|it| it.pool.has_server(address))
+        self.service(service)?.load_balancer()
     }
 
     /// Returns the router that matches a request.

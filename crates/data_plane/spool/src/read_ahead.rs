@@ -1,8 +1,10 @@
-//! Reads a response ahead of a slow client, so that the upstream can finish early.
+//! Reads a response ahead of a slow client, so that the upstream can finish early. An upload that
+//! waits for a server is read ahead in the same way.
 //!
 //! No data is held back: a client that keeps up gets each chunk as it arrives. Without disk space,
 //! the client's speed limits the upstream again.
 
+use std::any::Any;
 use std::task::{Context, Poll, ready};
 
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
@@ -10,8 +12,9 @@ use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use super::DiskQueue;
 
 /// Returns a body that continues to read `source` while its consumer waits for the client.
-pub fn read_ahead(source: Body) -> Body {
-    if !matches!(source, Body::Stream(_)) {
+pub fn read_ahead(mut source: Body) -> Body {
+    let is_read_ahead = source.zero_copy_source().is_some_and(|it| it.is::<ReadAheadBody>());
+    if !matches!(source, Body::Stream(_)) || is_read_ahead {
         return source;
     }
     let remaining = source.length();
@@ -78,6 +81,10 @@ impl BodyStream for ReadAheadBody {
 
     fn remaining(&self) -> Option<u64> {
         self.remaining
+    }
+
+    fn zero_copy_source(&mut self) -> Option<&mut dyn Any> {
+        Some(self)
     }
 
     fn poll_upload(&mut self, context: &mut Context<'_>) {

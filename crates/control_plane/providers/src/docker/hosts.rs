@@ -92,7 +92,7 @@ impl DockerHostsProvider {
                 state = HostState::new(translator.translate(), containers);
             }
             states.send_modify(|states| _ = states.insert(name.clone(), state));
-            loops.push(self.watch_host(host, translator, &states));
+            loops.push(self.watch_host(host, translator, &states, context.relist_requests()));
         }
         tokio::join!(
             join_all(loops),
@@ -107,6 +107,7 @@ impl DockerHostsProvider {
         host: NamedHost<'_>,
         translator: ContainerTranslator<'_>,
         states: &watch::Sender<HostStates>,
+        relist_requests: watch::Receiver<u64>,
     ) {
         let report = |error: Diagnostic| {
             states.send_if_modified(|states| {
@@ -121,7 +122,7 @@ impl DockerHostsProvider {
             }
             sleep(RETRY_DELAY).await;
         };
-        let mut watcher = DockerWatcher::new(daemon, translator, RELIST_INTERVAL);
+        let mut watcher = DockerWatcher::new(daemon, translator, RELIST_INTERVAL, relist_requests);
         loop {
             match watcher.read().await {
                 Ok(config) => {
@@ -174,6 +175,10 @@ impl PartialEq for DockerHostsProvider {
 impl Provider for DockerHostsProvider {
     fn name(&self) -> Arc<str> {
         self.group.provider.as_str().into()
+    }
+
+    fn can_relist(&self) -> bool {
+        self.settings.watch
     }
 
     fn run(&self, mut context: ProviderContext) -> ProviderFuture<'_> {
@@ -245,7 +250,10 @@ async fn publish_changes(mut states: watch::Receiver<HostStates>, context: &Prov
 
 /// Publishes the containers of all hosts, oldest first.
 fn publish(states: &HostStates, context: &ProviderContext) {
+    let responding = states.values().filter(|state| state.error.is_none());
+    let relist_counts = responding.filter_map(|state| Some(state.config.as_ref()?.relist_count));
     let mut combined = UnmergedProviderConfig {
+        relist_count: relist_counts.min().unwrap_or_default(),
         duplicate_policy: DuplicateNamePolicy::Replicas,
         ..UnmergedProviderConfig::default()
     };

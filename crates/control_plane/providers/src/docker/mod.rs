@@ -77,6 +77,10 @@ impl Provider for DockerProvider {
         "docker".into()
     }
 
+    fn can_relist(&self) -> bool {
+        self.settings.watch
+    }
+
     fn run(&self, context: ProviderContext) -> ProviderFuture<'_> {
         Box::pin(async move {
             let settings = &self.settings;
@@ -89,7 +93,12 @@ impl Provider for DockerProvider {
                 timeout: settings.http_client_timeout.as_std(),
             })?;
             let translator = ContainerTranslator::new(settings, &SystemNetworks)?;
-            watch_source(DockerWatcher::new(daemon, translator, RELIST_INTERVAL), context).await;
+            let requests = context.relist_requests();
+            watch_source(
+                DockerWatcher::new(daemon, translator, RELIST_INTERVAL, requests),
+                context,
+            )
+            .await;
             Ok(())
         })
     }

@@ -466,8 +466,9 @@ async fn health_event_with_unchanged_status_triggers_no_update() {
         timeout: Duration::ZERO,
     });
     let translator = reader(&settings, &[container("a", &[])]);
+    let (_, requests) = tokio::sync::watch::channel(0);
     let mut watcher =
-        DockerWatcher::new(daemon.expect("good settings"), translator, RELIST_INTERVAL);
+        DockerWatcher::new(daemon.expect("good settings"), translator, RELIST_INTERVAL, requests);
     let mut is_change = async |id: &str, health| {
         watcher.handle_event(Event::Checked(id.to_owned(), health), Instant::now().into()).await
     };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use config::Diagnostic;
 use provider_api::{ContainerEvent, UnmergedProviderConfig};
 use tokio::sync::mpsc::error::TryRecvError;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::container::Container;
@@ -28,6 +29,9 @@ pub(super) struct DockerWatcher<'a> {
     is_list_current: bool,
     relist_interval: Duration,
     next_relist_at: Instant,
+    relist_requests: watch::Receiver<u64>,
+    /// The value of `relist_requests` before the last list.
+    relist_count: u64,
     /// Whether an event has arrived since the last list.
     has_new_events: bool,
     /// When a list showed other containers without an event, if none has arrived since.
@@ -39,6 +43,7 @@ impl<'a> DockerWatcher<'a> {
         daemon: DockerClient,
         translator: ContainerTranslator<'a>,
         relist_interval: Duration,
+        relist_requests: watch::Receiver<u64>,
     ) -> Self {
         Self {
             daemon,
@@ -50,12 +55,15 @@ impl<'a> DockerWatcher<'a> {
             is_list_current: false,
             relist_interval,
             next_relist_at: Instant::now(),
+            relist_requests,
+            relist_count: 0,
             has_new_events: false,
             unannounced_change_at: None,
         }
     }
 
     async fn list_containers(&mut self) -> Result<(), clients::HttpRequestError> {
+        self.relist_count = *self.relist_requests.borrow_and_update();
         self.drain_events().await;
         // This cannot wait for the list: after a crash, a systemd unit may soon run `podman stop`.
         for (id, exited_at) in self.podman_stops.take_stops(&self.daemon).await {
@@ -181,7 +189,10 @@ impl RemoteSource for DockerWatcher<'_> {
         if let Some(deadline) = self.translator.histories.next_deadline() {
             self.next_relist_at = self.next_relist_at.min(deadline.into());
         }
-        Ok(self.translator.translate())
+        Ok(UnmergedProviderConfig {
+            relist_count: self.relist_count,
+            ..self.translator.translate()
+        })
     }
 
     async fn changed(&mut self) -> Result<(), Diagnostic> {
@@ -189,6 +200,7 @@ impl RemoteSource for DockerWatcher<'_> {
             let stream_deadline = self.unannounced_change_at.map(|at| at + EVENT_DELAY_MAX);
             let happened = tokio::select! {
                 happened = next_event(&mut self.events) => happened,
+                Ok(()) = self.relist_requests.changed() => return Ok(()),
                 () = tokio::time::sleep_until(self.next_relist_at), if self.events.is_some() => return Ok(()),
                 () = tokio::time::sleep_until(stream_deadline.unwrap_or_else(Instant::now)),
                     if stream_deadline.is_some() => None,

@@ -1,20 +1,16 @@
-//! The services that are in an outage, and the routes that have left with their containers.
+//! The services that are in an outage.
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
-use exchange::{ClientConnectionInfo, Request};
 use foldhash::HashMap;
 use routing::compile::{ServiceInfo, provider_kind};
-use routing::{Endpoint, RouteTarget, RoutingSnapshot, ServerPool};
+use routing::{Endpoint, RoutingSnapshot, ServerPool};
 
 use super::Outage;
 
-/// Bounds the memory of replaced configurations while many containers stop one after another.
-const FORMER_SNAPSHOTS_MAX: usize = 32;
 /// A longer `holdTimeout` counts as this, so that no deadline overflows.
 const HOLD_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long a service that has left the configuration is known to have worked.
@@ -36,8 +32,6 @@ struct State {
     by_service: HashMap<Arc<str>, Arc<Outage>>,
     /// The services that have worked, and since when the configuration has had no server for them.
     vacant_since: HashMap<Arc<str>, Instant>,
-    /// The snapshots that had the routers of absent containers, oldest first, with their deadlines.
-    former_snapshots: VecDeque<(Arc<RoutingSnapshot>, Instant)>,
 }
 
 impl Outages {
@@ -108,10 +102,9 @@ impl Outages {
     /// Begins the outages of the services that a new configuration leaves without a server. Otherwise
     /// they would begin with the next request, perhaps hours later. Also tells a service that
     /// returns whether it has worked.
-    pub(crate) fn record_reload(&self, old: &Arc<RoutingSnapshot>, new: &RoutingSnapshot) {
+    pub(crate) fn record_reload(&self, old: &RoutingSnapshot, new: &RoutingSnapshot) {
         let compiled = |info: &ServiceInfo| info.compiled.as_ref().map(|it| Arc::as_ptr(&it.0));
         let (mut state, now) = (self.lock(), Instant::now());
-        let mut keep_routers_until = None;
         for change in old.services.diff(&new.services, |old, new| compiled(old) == compiled(new)) {
             let new_pool = new.load_balancer(change.name).map(|it| &*it.pool);
             if let Some(pool) = new_pool {
@@ -138,39 +131,20 @@ impl Outages {
                     self.begin(&mut state, name, deadline_after(now, pool));
                 }
             }
-            let deadline = state.find(name).filter(|_| is_absent).map(|outage| outage.deadline);
-            keep_routers_until = keep_routers_until.max(deadline);
         }
         state
             .vacant_since
             .retain(|name, since| since.elapsed() < ABSENCE_MAX || new.services.contains_key(name));
-        if let Some(deadline) = keep_routers_until {
-            let snapshots = &mut state.former_snapshots;
-            if snapshots.len() == FORMER_SNAPSHOTS_MAX {
-                snapshots.pop_front();
-            }
-            snapshots.push_back((Arc::clone(old), deadline));
+        if self.is_active(CoarseInstant::from_instant(now)) {
+            new.inherit_absent_routers(old, |service| {
+                provider_kind(service) == "docker"
+                    && !new.services.contains_key(service)
+                    && state.find(service).is_some()
+            });
         }
     }
 
-    /// Returns the outage of the absent container that would have got a request.
-    pub(crate) fn find_absent_container(
-        &self,
-        current: &RoutingSnapshot,
-        request: &Request,
-        connection: &ClientConnectionInfo,
-    ) -> Option<Arc<Outage>> {
-        // Rules can be slow to match, so this does not keep the lock.
-        let snapshots = self.lock().former_snapshots.clone();
-        snapshots.iter().rev().find_map(|(snapshot, _)| {
-            let route = snapshot.find_route(request, connection)?;
-            let RouteTarget::Service(service) = &route.target else { return None };
-            let names = service.load_balancers().into_iter().map(|(service, _)| &service.name);
-            names.filter(|name| !current.services.contains_key(name)).find_map(|it| self.find(it))
-        })
-    }
-
-    /// Forgets the outages and snapshots whose time is over.
+    /// Forgets the outages whose time is over.
     pub(crate) fn remove_expired(&self, now: Instant) {
         if self.active_until.load(Ordering::Relaxed) == 0 {
             return;
@@ -178,10 +152,8 @@ impl Outages {
         let mut state = self.lock();
         state.by_service.retain(|_, outage| outage.deadline > now);
         if state.by_service.is_empty() {
-            state.former_snapshots.clear();
             self.active_until.store(0, Ordering::Relaxed);
         }
-        state.former_snapshots.retain(|(_, deadline)| *deadline > now);
     }
 
     /// Begins an outage, unless its time is over. It replaces one that no request has met.

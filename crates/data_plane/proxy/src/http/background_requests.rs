@@ -13,6 +13,7 @@ use crate::entry_point_settings::EntryPointSettings;
 use crate::http::chain::{ChainStage, RouteHop};
 use crate::http::exchange_loop::{ExchangeDriver, new_exchange, run_from};
 use crate::http::request_origin::Downstream;
+use crate::http::resume::ServiceVersions;
 use crate::http::subrequest::join_trace;
 use crate::observe::{ServiceCall, spans};
 use crate::worker::Worker;
@@ -139,7 +140,8 @@ async fn run(
         }
         Start::Stage { owner, index, state } => {
             let hop = owner.as_route_hop();
-            let mut driver = ExchangeDriver::new(worker, downstream, hop);
+            let versions = ServiceVersions::default();
+            let mut driver = ExchangeDriver::new(worker, downstream, hop, &versions);
             if let RouteHop::Route(route) = hop {
                 spans::enter_router(&mut exchange.record, route, 0);
             }

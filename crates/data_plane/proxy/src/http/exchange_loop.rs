@@ -18,16 +18,15 @@ use routing::{
 use telemetry::{AccessRecord, ReasonCode};
 
 use crate::http::chain::{ChainStage, MiddlewareChain, RouteHop};
-use crate::http::current_service::RouteOrigin;
 use crate::http::exchange_client::ClientSide;
 use crate::http::hold::{AfterHold, Hold};
 use crate::http::local_responses::{
     end_with_failure, no_match, no_server, prepend_sticky_cookies, record_middleware_response,
     respond_locally, set_internal_response,
 };
-use crate::http::original_request::OriginalRequest;
 use crate::http::request_origin::Downstream;
 use crate::http::response_phases::RetryAction;
+use crate::http::resume::{RouteOrigin, ServiceVersions};
 use crate::http::{cache_sides, failover_and_mirroring, foreign_identity};
 use crate::observe::{self, SERVICE_PREFIX, ServiceCall, spans};
 use crate::overload::admission::{admit_request, try_admit_request};
@@ -66,7 +65,8 @@ pub(crate) async fn run_from(
     exchange: &mut Exchange,
     start: RouteHop<'_>,
 ) {
-    let mut driver = ExchangeDriver::new(worker, downstream, start);
+    let versions = ServiceVersions::default();
+    let mut driver = ExchangeDriver::new(worker, downstream, start, &versions);
     driver.enter_hop(start, exchange);
     driver.run_to_completion(exchange).await;
 }
@@ -77,10 +77,10 @@ pub(super) struct ExchangeDriver<'s> {
     pub(super) downstream: Downstream<'s>,
     pub(super) chain: MiddlewareChain<'s>,
     /// Where a client's request was routed.
-    pub(super) origin: Option<RouteOrigin<'s>>,
-    /// The request may have waited since then.
+    pub(super) origin: Option<&'s RouteOrigin<'s>>,
+    pub(super) versions: &'s ServiceVersions,
+    /// The request may have waited since it was routed or last resumed.
     pub(super) has_waited: bool,
-    pub(super) original: OriginalRequest,
     /// Set once the request has been held for a restarting service.
     pub(super) hold: Option<Box<Hold>>,
     /// The current router or service.
@@ -102,7 +102,7 @@ pub(super) struct ExchangeDriver<'s> {
 /// The action that follows the stages of a router or service.
 enum Action<'s> {
     Enter(RouteHop<'s>),
-    Forward(&'s Service, &'s LoadBalancer),
+    Forward(&'s Arc<Service>, &'s LoadBalancer),
     Internal(&'s dyn InternalService),
     Scripted(&'s FilesWithScripts),
     Nginx(&'s NginxService),
@@ -116,6 +116,7 @@ impl<'s> ExchangeDriver<'s> {
         worker: &'s Rc<Worker>,
         downstream: Downstream<'s>,
         hop: RouteHop<'s>,
+        versions: &'s ServiceVersions,
     ) -> Self {
         Self {
             worker,
@@ -123,8 +124,8 @@ impl<'s> ExchangeDriver<'s> {
             chain: MiddlewareChain::default(),
             hop,
             origin: None,
+            versions,
             has_waited: false,
-            original: OriginalRequest::Unedited,
             hold: None,
             passed_stage_count: 0,
             attempts: AttemptHistory::default(),
@@ -146,7 +147,7 @@ impl<'s> ExchangeDriver<'s> {
             } else {
                 self.run_request_phases(exchange).await;
             }
-            if self.hold.as_ref().is_some_and(|hold| hold.is_rerouted) {
+            if self.is_rerouted() {
                 return;
             }
             if exchange.cache_notes.fetch_log.is_some() {
@@ -277,6 +278,12 @@ impl<'s> ExchangeDriver<'s> {
             }
             if let Some(log) = &mut exchange.cache_notes.fetch_log {
                 log.watch_headers(&exchange.request.headers, None);
+            }
+            if self.has_waited
+                && let RouteHop::Service(service) = self.hop
+            {
+                let Some(current) = self.resume(service, exchange) else { return };
+                self.hop = RouteHop::Service(current);
             }
             let entered = match self.next_action(exchange) {
                 Action::Enter(hop) => {

@@ -1,28 +1,20 @@
 //! Holds a client's request while its service restarts. `crates/data_plane/proxy/src/holding/` has
 //! the outages.
-//!
-//! A held request never outlives its route: it moves to the service's new servers only behind the
-//! middlewares that it has passed, and is otherwise routed afresh.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::exchange::{Exchange, ProxyError, Response};
+use ::exchange::{Exchange, ProxyError};
 use balance::CoarseInstant;
 use routing::{LoadBalancer, Reachability, RoutingSnapshot, ServerPool, Service, Ticket};
 use telemetry::ReasonCode;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::holding::{Outage, Release, watch};
 use crate::http::chain::RouteHop;
-use crate::http::client_connection_state::ClientContext;
-use crate::http::current_service::RouteChange;
-use crate::http::exchange_client::ClientSide;
 use crate::http::exchange_loop::ExchangeDriver;
-use crate::http::original_request::OriginalRequest;
 use crate::http::request_origin::Downstream;
-use crate::http::route_request;
 use crate::overload::admission::may_be_short;
 use crate::worker::Worker;
 
@@ -41,8 +33,6 @@ pub(super) struct Hold {
     pub(super) terms: HoldTerms,
     /// Set from its turn until the end of its attempt.
     pub(super) release: Option<Release>,
-    /// The exchange must start over with the current routes.
-    pub(super) is_rerouted: bool,
 }
 
 /// What follows a hold, or the decision against one.
@@ -51,57 +41,39 @@ pub(super) enum AfterHold {
     /// The request goes on as if holding did not exist.
     NotHeld,
     TryServers,
-    /// The exchange has a failure, or must be routed afresh.
+    /// The exchange has a failure.
     Stop,
 }
 
-/// Runs an exchange again after its route has changed during a hold.
-pub(crate) async fn route_afresh(
-    context: &ClientContext<'_>,
-    client: ClientSide<'_>,
-    exchange: &mut Exchange,
-    terms: Box<HoldTerms>,
-) {
-    let mut next = Some(terms);
-    while next.is_some() {
-        client.deadlines().clear();
-        client.bandwidth().clear();
-        exchange.response = Response::default();
-        exchange.failure = None;
-        exchange.retry_budget = None;
-        exchange.guard_count = 0;
-        exchange.cache_notes = Default::default();
-        exchange.subrequest_client = context.worker.subrequest_client();
-        exchange.record.reason = None;
-        exchange.record.route = Default::default();
-        let snapshot = context.worker.snapshot();
-        next = route_request::run(context, client, exchange, &snapshot, next).await;
-    }
-}
-
-/// Holds a request that no open router takes, if its router has just left with its container.
-/// Returns the terms once the routes have changed, and `None` if the request must get its error.
+/// Holds a request whose router has just left with its container. Returns the terms once the routes
+/// have changed, and `None` if the request takes the route that it has now.
 pub(super) async fn await_route(
     worker: &Rc<Worker>,
     downstream: Downstream<'_>,
     snapshot: &RoutingSnapshot,
     exchange: &mut Exchange,
     terms: Option<HoldTerms>,
-) -> Option<Box<HoldTerms>> {
+) -> Result<Option<HoldTerms>, ProxyError> {
     let Exchange { request, connection, record, .. } = exchange;
-    let outage = worker.workers.outages.find_absent_container(snapshot, request, connection)?;
+    let services = snapshot.find_absent_services(request, connection).unwrap_or_default();
+    let Some(outage) = services.iter().find_map(|it| worker.workers.outages.find(it)) else {
+        return Ok(None);
+    };
     let terms = terms.unwrap_or_else(|| HoldTerms::new(&outage));
-    let _waiter = outage.join(terms.ticket)?;
+    let waiter = outage.join(terms.ticket);
     watch::start(worker, &outage);
-    while Instant::now() < terms.deadline && !may_be_short(worker) {
+    while Instant::now() < terms.deadline {
+        if waiter.is_none() || may_be_short(worker) {
+            return Err(ProxyError::before_sending(ReasonCode::NoHealthyServer));
+        }
         let started_at = Instant::now();
-        downstream.wait_before_retry(POLL_INTERVAL).await.ok()?;
+        downstream.wait_unsent(&mut request.body, sleep(POLL_INTERVAL)).await?;
         *record.queue_duration.get_or_insert_default() += started_at.elapsed();
         if worker.snapshot_after(snapshot).is_some() {
-            return Some(Box::new(terms));
+            return Ok(Some(terms));
         }
     }
-    None
+    Ok(None)
 }
 
 impl HoldTerms {
@@ -112,14 +84,13 @@ impl HoldTerms {
 
 impl Hold {
     pub(super) fn new(terms: HoldTerms) -> Box<Self> {
-        Box::new(Self { terms, release: None, is_rerouted: false })
+        Box::new(Self { terms, release: None })
     }
 }
 
-impl ExchangeDriver<'_> {
+impl<'s> ExchangeDriver<'s> {
     /// Makes sure that the new servers of a service in an outage are probed before they get a
-    /// connection. Returns that outage if the request was held on another route: it keeps its place
-    /// in the backlog.
+    /// connection, and returns that outage.
     #[inline(never)]
     pub(super) fn enter_outage(
         &self,
@@ -132,13 +103,41 @@ impl ExchangeDriver<'_> {
         }
         let outage = outages.find(&service.name)?;
         watch::probe_servers(self.worker, &outage, balancer);
-        self.hold.as_ref().is_some_and(|hold| hold.release.is_none()).then_some(outage)
+        Some(outage)
+    }
+
+    /// Precedes the first attempt in an outage. A request that was held on another route keeps its
+    /// place in the backlog. A new one only lets the provider tell whose address has returned.
+    pub(super) async fn await_first_attempt(
+        &mut self,
+        outage: &Arc<Outage>,
+        (service, balancer): (&'s Arc<Service>, &LoadBalancer),
+        exchange: &mut Exchange,
+    ) -> AfterHold {
+        match &self.hold {
+            Some(hold) if hold.release.is_none() => {
+                return self.hold(outage, service, exchange).await;
+            }
+            None if balancer.pool.has_working_server(self.worker.clock.coarse_now()) => {
+                self.has_waited = true;
+                // Outside an outage, it would not need the provider either.
+                let confirmed = self.confirm_addresses(service, Instant::now(), exchange).await;
+                if let Some(failure) =
+                    confirmed.err().filter(|it| it.reason == ReasonCode::ClientGone)
+                {
+                    self.store_result(Err(failure), None, exchange);
+                    return AfterHold::Stop;
+                }
+            }
+            _ => {}
+        }
+        AfterHold::NotHeld
     }
 
     /// Holds a request whose load balancer has failed it, if that has no working server left.
     pub(super) async fn hold_after_failure(
         &mut self,
-        service: &Service,
+        service: &'s Arc<Service>,
         balancer: &LoadBalancer,
         exchange: &mut Exchange,
     ) -> AfterHold {
@@ -172,7 +171,7 @@ impl ExchangeDriver<'_> {
     pub(super) async fn hold(
         &mut self,
         outage: &Arc<Outage>,
-        service: &Service,
+        service: &'s Arc<Service>,
         exchange: &mut Exchange,
     ) -> AfterHold {
         let terms = self.hold.as_ref().map_or_else(|| HoldTerms::new(outage), |hold| hold.terms);
@@ -187,22 +186,19 @@ impl ExchangeDriver<'_> {
         self.hold = Some(Hold::new(terms));
         self.has_waited = true;
         let (started_at, mut release) = (Instant::now(), None);
-        let change = loop {
+        let outcome = loop {
             let turn = timeout(POLL_INTERVAL, waiter.take_turn());
-            match self.downstream.cancel_on_disconnect(turn).await {
+            match self.downstream.wait_unsent(&mut exchange.request.body, turn).await {
                 Ok(Ok(())) => release = Some(outage.release()),
                 Ok(Err(_)) => {}
                 Err(failure) => break Err(failure),
             }
-            if self.downstream.client.is_some_and(ClientSide::has_closed) {
-                break Err(ProxyError::before_sending(ReasonCode::ClientGone));
-            }
-            let change = self.route_change(service, (&exchange.request, &exchange.connection));
+            let Some(current) = self.current_version(service, exchange) else { break Ok(()) };
             let has_child_again =
-                service.load_balancer().is_none() && service.is_up(self.worker.clock.coarse_now());
-            let is_over = release.is_some() || has_child_again || !may_wait(self, exchange);
-            if is_over || change == RouteChange::Incompatible {
-                break Ok(change);
+                current.load_balancer().is_none() && current.is_up(self.worker.clock.coarse_now());
+            if release.is_some() || has_child_again || !may_wait(self, exchange) {
+                drop(waiter);
+                break self.confirm_addresses(current, terms.deadline, exchange).await;
             }
         };
         let waited = started_at.elapsed();
@@ -210,23 +206,9 @@ impl ExchangeDriver<'_> {
         self.chain.exclude_held_time(waited);
         // Each second takes the place of one round, so that the two waits do not add up.
         self.connect_retry_count += waited.as_secs() as u32;
-        let failure = match change {
-            Ok(RouteChange::Compatible) => {
-                self.hold = Some(Box::new(Hold { terms, release, is_rerouted: false }));
-                return AfterHold::TryServers;
-            }
-            Ok(RouteChange::Incompatible) => {
-                self.discard_failure(exchange);
-                if std::mem::take(&mut self.original).restore(exchange) {
-                    self.hold = Some(Box::new(Hold { terms, release: None, is_rerouted: true }));
-                    return AfterHold::Stop;
-                }
-                self.original = OriginalRequest::Lost;
-                ProxyError::before_sending(ReasonCode::NoHealthyServer).with_detail(
-                    "the route has changed during a hold, after a middleware consumed the request",
-                )
-            }
-            Err(failure) => failure,
+        let Err(failure) = outcome else {
+            self.hold = Some(Box::new(Hold { terms, release }));
+            return AfterHold::TryServers;
         };
         self.discard_failure(exchange);
         self.store_result(Err(failure), None, exchange);

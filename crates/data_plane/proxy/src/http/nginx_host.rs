@@ -25,6 +25,7 @@ use crate::http::local_responses::{
     failure_response, prepend_sticky_cookies, record_middleware_response,
 };
 use crate::http::request_origin::Downstream;
+use crate::http::resume::{RouteOrigin, ServiceVersions};
 use crate::http::site_check::CheckWalk;
 use crate::observe::ServiceCall;
 use crate::worker::Worker;
@@ -79,6 +80,7 @@ impl<'s> ExchangeDriver<'s> {
                 worker,
                 downstream,
                 service,
+                origin: self.origin,
                 entered_stages: SmallVec::new(),
                 passed_stages: Vec::new(),
                 check: None,
@@ -115,6 +117,7 @@ pub(super) async fn check_block(
         worker,
         downstream,
         service,
+        origin: None,
         entered_stages: SmallVec::new(),
         passed_stages: Vec::new(),
         check,
@@ -129,6 +132,7 @@ struct NginxHost<'s> {
     worker: &'s Rc<Worker>,
     downstream: Downstream<'s>,
     service: &'s NginxService,
+    origin: Option<&'s RouteOrigin<'s>>,
     /// The stages that have passed the request.
     entered_stages: SmallVec<(&'s Stage, StageState), 2>,
     /// The stages that had passed the request before a filter repeated it. They keep their state.
@@ -182,7 +186,11 @@ impl<'s> NginxHost<'s> {
             }
             // The block alone decides on `X-Forwarded-For`.
             let downstream = Downstream { settings: None, ..self.downstream };
-            let mut driver = ExchangeDriver::new(self.worker, downstream, hop);
+            let versions = ServiceVersions::default();
+            let mut driver = ExchangeDriver::new(self.worker, downstream, hop, &versions);
+            driver.origin = self.origin;
+            // The block may have buffered a body. A pass that follows a response must not start over.
+            driver.has_waited = !exchange.delivery.may_be_processed();
             // The access log needs the upstream's headers before the block changes them.
             driver.chain.has_response_phase = exchange.record.interest.is_some();
             driver.enter_hop(hop, exchange);

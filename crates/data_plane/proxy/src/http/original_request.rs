@@ -1,16 +1,18 @@
 //! hot path
 //!
-//! Keeps a request as its client sent it, so that it can be routed again after a hold.
+//! Keeps a request as its client sent it, so that it can be routed again after a wait.
 //!
 //! Middlewares edit a request in place, and copying every head would cost a few percent of a small
-//! request. So a route copies all its requests only during an outage, and otherwise 20 a second,
-//! which covers the first that meet one.
+//! request. So a route copies uploads, all requests during an outage, and otherwise 20 a second,
+//! which covers the first that meet one. Each request that has to wait earns its route a few more.
 
+use std::cell::OnceCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ::exchange::{Body, BodyStream, ClientConnectionInfo, Exchange, Request};
-use routing::Route;
+use ::exchange::{Body, ClientConnectionInfo, Exchange, Request};
+use routing::{Route, RoutingSnapshot};
 
 use crate::http::exchange_loop::ExchangeDriver;
 
@@ -18,81 +20,97 @@ const COPY_INTERVAL_MS: u64 = 50;
 /// The copies that a quiet route may make at once, as for the resources of a page.
 const COPY_BURST: u64 = 8;
 
+/// Unset while the exchange still has the request unedited, and `None` if it is lost.
 #[derive(Default)]
-pub(super) enum OriginalRequest {
-    /// The exchange still has it.
-    #[default]
-    Unedited,
-    Copied(Box<RequestCopy>),
-    Lost,
-}
+pub(super) struct OriginalRequest(OnceCell<Option<Box<RequestCopy>>>);
 
-pub(super) struct RequestCopy {
+struct RequestCopy {
     /// It has its own body, unless that is a stream.
     request: Request,
-    stream: Option<StreamIdentity>,
     /// A middleware may replace the client's address.
     connection: Rc<ClientConnectionInfo>,
-}
-
-/// Changes when a stage wraps a body, or reads from it.
-#[derive(PartialEq)]
-struct StreamIdentity {
-    address: *const (),
-    size: usize,
-    remaining: Option<u64>,
 }
 
 impl ExchangeDriver<'_> {
     /// Must be called before anything edits the request.
     #[inline]
-    pub(super) fn keep_original(&mut self, exchange: &Exchange) {
-        if matches!(self.original, OriginalRequest::Unedited) {
-            self.original = self.copy_if_affordable(exchange);
+    pub(super) fn keep_original(&self, exchange: &Exchange) {
+        if let Some(origin) = self.origin
+            && origin.original.0.get().is_none()
+        {
+            let _ = origin.original.0.set(self.copy_if_affordable(origin.route, exchange));
+        }
+    }
+
+    /// Lets the route copy its next requests, because they may have to wait as this one does.
+    pub(super) fn expect_more_waits(&self) {
+        if let Some(origin) = self.origin {
+            origin.route.next_copy_at.store(0, Relaxed);
         }
     }
 
     #[inline(never)]
-    fn copy_if_affordable(&self, exchange: &Exchange) -> OriginalRequest {
-        let Some(origin) = &self.origin else { return OriginalRequest::Lost };
+    fn copy_if_affordable(&self, route: &Route, exchange: &Exchange) -> Option<Box<RequestCopy>> {
         let now = self.worker.clock.coarse_now();
-        if !try_charge_copy(origin.route, now.millis_since_origin())
-            && !self.worker.workers.outages.is_active(now)
-        {
-            return OriginalRequest::Lost;
-        }
-        OriginalRequest::Copied(RequestCopy::new(exchange))
+        let is_affordable = matches!(exchange.request.body, Body::Stream(_))
+            || try_charge_copy(route, now.millis_since_origin())
+            || self.worker.workers.outages.is_active(now);
+        is_affordable.then(|| RequestCopy::new(exchange))
     }
 }
 
 impl OriginalRequest {
-    pub(super) fn is_unedited(&self) -> bool {
-        matches!(self, Self::Unedited)
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self.0.get(), Some(None))
     }
 
-    /// Returns the copy, and the connection that it was routed with.
-    pub(super) fn copy(&self) -> Option<(&Request, &ClientConnectionInfo)> {
-        match self {
-            Self::Copied(copy) => Some((&copy.request, &copy.connection)),
-            Self::Unedited | Self::Lost => None,
-        }
-    }
-
-    /// Puts the request back into its exchange. Returns `false` if its head or body is gone.
-    pub(super) fn restore(self, exchange: &mut Exchange) -> bool {
-        let RequestCopy { request, stream, connection } = match self {
-            Self::Unedited => return true,
-            Self::Copied(copy) => *copy,
-            Self::Lost => return false,
-        };
-        match stream {
-            None => exchange.request = request,
-            Some(_) if stream == StreamIdentity::of(&exchange.request.body) => {
-                exchange.request.replace_head(request);
+    /// Returns the route that the request would take in another snapshot.
+    pub(super) fn find_route<'a>(
+        &self,
+        snapshot: &'a RoutingSnapshot,
+        exchange: &Exchange,
+    ) -> Option<&'a Arc<Route>> {
+        match self.0.get() {
+            None => snapshot.find_route(&exchange.request, &exchange.connection),
+            Some(Some(copy)) => snapshot.find_route(&copy.request, &copy.connection),
+            Some(None) => {
+                let mut request = exchange.request.clone_head();
+                request.restore_client_target();
+                snapshot.find_route(&request, &exchange.connection)
             }
-            Some(_) => return false,
         }
-        exchange.connection = connection;
+    }
+
+    /// Returns `false` if the head or the body is gone, or if a write could run twice although no
+    /// `retry` has asked for that.
+    pub(super) fn can_restore(&self, exchange: &Exchange) -> bool {
+        let Exchange { request, delivery, record, .. } = exchange;
+        let (original, has_body) = match self.0.get() {
+            None => (request, !request.body.is_spent()),
+            Some(Some(copy)) => {
+                (&copy.request, !copy.request.body.is_spent() || has_client_body(request))
+            }
+            Some(None) => return false,
+        };
+        has_body
+            && (!delivery.may_be_processed()
+                || original.method.is_idempotent()
+                || record.retry_count > 0)
+    }
+
+    /// Puts the request back into its exchange, if it can.
+    #[cold]
+    pub(super) fn restore(self, exchange: &mut Exchange) -> bool {
+        if !self.can_restore(exchange) {
+            return false;
+        }
+        if let Some(Some(copy)) = self.0.into_inner() {
+            exchange.connection = copy.connection;
+            match copy.request.body.is_spent() {
+                true => exchange.request.replace_head(copy.request),
+                false => exchange.request = copy.request,
+            }
+        }
         true
     }
 }
@@ -104,18 +122,14 @@ impl RequestCopy {
         if let Body::Full(bytes) = &exchange.request.body {
             request.body = Body::Full(bytes.clone());
         }
-        let stream = StreamIdentity::of(&exchange.request.body);
-        Box::new(Self { request, stream, connection: Rc::clone(&exchange.connection) })
+        Box::new(Self { request, connection: Rc::clone(&exchange.connection) })
     }
 }
 
-impl StreamIdentity {
-    fn of(body: &Body) -> Option<Self> {
-        let Body::Stream(stream) = body else { return None };
-        let stream: &dyn BodyStream = &**stream;
-        let address = std::ptr::from_ref(stream).cast();
-        Some(Self { address, size: size_of_val(stream), remaining: stream.remaining() })
-    }
+/// Returns `true` if a request still has the content of its client's stream, buffered or not.
+fn has_client_body(request: &Request) -> bool {
+    matches!(request.body, Body::Full(_) | Body::Stream(_))
+        && !request.extensions.as_ref().is_some_and(|it| it.has_edited_body)
 }
 
 /// Workers that race may make a few more copies.

@@ -3,6 +3,7 @@
 //! The downstream side of a request, as routers, services and upstreams see it.
 
 use std::future::{Future, poll_fn};
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,6 +20,10 @@ use crate::entry_point_settings::{EntryPointSettings, ForwardedSettings};
 use crate::http::exchange_client::ClientSide;
 use crate::http::hop_by_hop;
 use crate::http::local_responses::advertise_http3;
+
+/// The close behind a shorter body arrives anyway. A longer one fits into no socket buffer, so the
+/// server gets no complete request from a client that has left.
+const SPOOLED_LENGTHS: RangeInclusive<u64> = (48 << 10)..=(64 << 20);
 
 /// The origin of a request.
 #[derive(Clone, Copy)]
@@ -114,15 +119,31 @@ impl<'a> Downstream<'a> {
         .await
     }
 
-    /// Waits between two attempts. Fails if the client has given up, whatever its protocol.
-    pub(crate) async fn wait_before_retry(&self, delay: Duration) -> Result<(), ProxyError> {
-        if !delay.is_zero() {
-            self.cancel_on_disconnect(tokio::time::sleep(delay)).await?;
-        }
-        match self.client.is_some_and(ClientSide::has_closed) {
-            true => Err(ProxyError::before_sending(ReasonCode::ClientGone)),
-            false => Ok(()),
-        }
+    /// Awaits a server for a request that none has received. Fails if its client gives up.
+    ///
+    /// An HTTP/1.1 client closes its connection behind its body. A large one may still be in the
+    /// client's own socket buffer, so this spools it meanwhile.
+    pub(crate) async fn wait_unsent<T>(
+        &self,
+        body: &mut Body,
+        future: impl Future<Output = T>,
+    ) -> Result<T, ProxyError> {
+        let mut future = pin!(future);
+        let hides_close = matches!(self.client, Some(client @ ClientSide::Http1(_))
+            if client.has_unread_body() && !client.is_awaiting_continue())
+            && body.length().is_none_or(|length| SPOOLED_LENGTHS.contains(&length));
+        let waiting = poll_fn(|context| {
+            let polled = future.as_mut().poll(context);
+            if polled.is_pending() && hides_close {
+                *body = spool::read_ahead(body.take());
+                body.poll_upload(context);
+            }
+            match self.client.is_some_and(ClientSide::has_closed) {
+                true => Poll::Ready(Err(ProxyError::before_sending(ReasonCode::ClientGone))),
+                false => polled.map(Ok),
+            }
+        });
+        self.cancel_on_disconnect(waiting).await?
     }
 
     /// Returns how long the request has waited for the client to send its body.

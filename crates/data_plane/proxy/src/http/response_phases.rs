@@ -125,7 +125,7 @@ impl<'s> ExchangeDriver<'s> {
         // Release the upstream connection before the next attempt.
         exchange.response = Response::default();
         // After the router's timeout, the next attempt fails without being sent.
-        if let Err(failure) = Box::pin(self.downstream.wait_before_retry(delay)).await
+        if let Err(failure) = Box::pin(self.wait_before_retry(delay, exchange)).await
             && failure.reason == ReasonCode::ClientGone
         {
             exchange.record.reason = Some(failure.reason);

@@ -8,28 +8,35 @@ use routing::RoutingSnapshot;
 
 use crate::http::chain::RouteHop;
 use crate::http::client_connection_state::ClientContext;
-use crate::http::current_service::RouteOrigin;
 use crate::http::exchange_client::ClientSide;
 use crate::http::exchange_loop::ExchangeDriver;
 use crate::http::hold::{self, Hold, HoldTerms};
-use crate::http::local_responses::{advertise_http3, respond_locally, route_rejection};
+use crate::http::local_responses::{
+    advertise_http3, failure_response, respond_locally, route_rejection,
+};
 use crate::http::request_origin::Downstream;
+use crate::http::resume::{RouteOrigin, ServiceVersions};
 use crate::http::subrequest::Subrequests;
 use crate::http::{client_auth, local_responses};
 use crate::overload::admission::{admit_request, try_admit_request};
 use crate::{observe, on_demand_tls, visits};
 
+/// An exchange whose route has changed while it waited.
+pub(crate) struct Rerouted {
+    /// Set if it has been held.
+    terms: Option<HoldTerms>,
+}
+
 /// Produces the response to a client's request. Its route and middlewares are from one snapshot.
 ///
-/// `held` is set if the request has been held on another route. Returns the same if its route
-/// changes during a hold: the exchange then has no response, and must be run again.
+/// If it returns a value, the exchange has no response yet, and needs [`route_afresh`].
 pub(crate) async fn run(
     context: &ClientContext<'_>,
     client: ClientSide<'_>,
     exchange: &mut Exchange,
     snapshot: &RoutingSnapshot,
-    held: Option<Box<HoldTerms>>,
-) -> Option<Box<HoldTerms>> {
+    earlier: Option<Box<Rerouted>>,
+) -> Option<Box<Rerouted>> {
     let ClientContext { worker, connection, settings, .. } = *context;
     let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
     if let Some(challenges) = &settings.http.acme_challenges
@@ -44,17 +51,21 @@ pub(crate) async fn run(
     if settings.on_demand_tls.is_some() && !connection.is_tls() {
         on_demand_tls::prefetch_certificate(settings, snapshot, &exchange.request, connection);
     }
-    let route = snapshot.find_route(&exchange.request, &exchange.connection);
-    if route.is_none_or(|route| route.is_closed())
+    if snapshot.absent_routers.get().is_some()
         && worker.workers.outages.is_active(worker.clock.coarse_now())
     {
-        let terms = held.as_deref().copied();
-        let held = Box::pin(hold::await_route(worker, downstream, snapshot, exchange, terms)).await;
-        if held.is_some() {
-            return held;
+        let terms = earlier.as_ref().and_then(|it| it.terms);
+        match Box::pin(hold::await_route(worker, downstream, snapshot, exchange, terms)).await {
+            Ok(None) => {}
+            Ok(terms) => return Some(Box::new(Rerouted { terms })),
+            Err(failure) => {
+                respond_locally(exchange, failure_response(&failure), failure.reason);
+                exchange.failure = Some(failure);
+                return None;
+            }
         }
     }
-    let Some(route) = route else {
+    let Some(route) = snapshot.find_route(&exchange.request, &exchange.connection) else {
         worker.observers.begin_trace(exchange, settings.http.observability);
         visits::sample_unrouted(worker, exchange);
         local_responses::respond_unrouted(exchange, snapshot);
@@ -87,13 +98,16 @@ pub(crate) async fn run(
     {
         return None;
     }
-    let mut driver = ExchangeDriver::new(worker, downstream, RouteHop::Route(route));
-    driver.origin = Some(RouteOrigin { snapshot, route });
-    driver.hold = held.map(|terms| Hold::new(*terms));
+    let (origin, versions) = (RouteOrigin::new(snapshot, route), ServiceVersions::default());
+    let mut driver = ExchangeDriver::new(worker, downstream, RouteHop::Route(route), &versions);
+    driver.origin = Some(&origin);
+    driver.hold = earlier.and_then(|it| it.terms).map(Hold::new);
     driver.enter_hop(driver.hop, exchange);
     driver.run_to_completion(exchange).await;
-    if let Some(hold) = driver.hold.as_ref().filter(|hold| hold.is_rerouted) {
-        return Some(Box::new(hold.terms));
+    if origin.is_rerouted.get() {
+        let terms = driver.hold.as_ref().map(|hold| hold.terms);
+        drop(driver);
+        return origin.original.restore(exchange).then(|| Box::new(Rerouted { terms }));
     }
     if exchange.response.is_interstitial {
         exchange.response.enforce_interstitial_headers();
@@ -102,4 +116,28 @@ pub(crate) async fn run(
         worker.failure_log().record_request_failure(&exchange.record, failure, worker.clock.now());
     }
     None
+}
+
+/// Runs an exchange again, until its route stays the same.
+pub(crate) async fn route_afresh(
+    context: &ClientContext<'_>,
+    client: ClientSide<'_>,
+    exchange: &mut Exchange,
+    rerouted: Box<Rerouted>,
+) {
+    let mut next = Some(rerouted);
+    while next.is_some() {
+        client.deadlines().clear();
+        client.bandwidth().clear();
+        exchange.response = Response::default();
+        exchange.failure = None;
+        exchange.retry_budget = None;
+        exchange.guard_count = 0;
+        exchange.cache_notes = Default::default();
+        exchange.subrequest_client = context.worker.subrequest_client();
+        exchange.record.reason = None;
+        exchange.record.route = Default::default();
+        let snapshot = context.worker.snapshot();
+        next = run(context, client, exchange, &snapshot, next).await;
+    }
 }

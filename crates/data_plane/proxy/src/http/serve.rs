@@ -21,7 +21,7 @@ use crate::http::admission::{self, AdmissionContext, AdmissionError};
 use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::ClientSide;
 use crate::http::local_responses::{advertise_http3, is_client_disconnected};
-use crate::http::{client_address, exchange_loop, grpc, hold, request_id, route_request};
+use crate::http::{client_address, exchange_loop, grpc, request_id, route_request};
 use crate::observe::transfer_stats::TransferStats;
 use crate::observe::{self, parse_error_reason, set_reason_header};
 use crate::upstream::pool::ConnectionLease;
@@ -127,11 +127,17 @@ pub(crate) fn serve<R: Responder>(
             connection,
             &settings.http,
         );
-        let held =
+        let rerouted =
             route_request::run(client, responder.client(), &mut exchange, &snapshot, None).await;
         drop(snapshot);
-        if let Some(terms) = held {
-            Box::pin(hold::route_afresh(client, responder.client(), &mut exchange, terms)).await;
+        if let Some(rerouted) = rerouted {
+            Box::pin(route_request::route_afresh(
+                client,
+                responder.client(),
+                &mut exchange,
+                rerouted,
+            ))
+            .await;
         }
         reject_success_without_tunnel(responder, &mut exchange);
         if overload::admission::record_response(worker, work.0, &mut exchange) {

@@ -5,14 +5,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use ::exchange::{ClientConnectionInfo, ProxyError, Request, Response};
+use ::exchange::{Exchange, ProxyError, Request, Response};
 use balance::CoarseInstant;
-use routing::{InFlightGuard, LoadBalancer, Pick, PickContext, Service, SessionRole, TrialRequest};
-use telemetry::AccessRecord;
+use routing::{
+    InFlightGuard, LoadBalancer, Pick, PickContext, QueueError, Service, SessionRole, TrialRequest,
+};
 
 use crate::http::exchange_loop::ExchangeDriver;
 use crate::upstream::attempt::Reroute;
-use crate::upstream::concurrency_queue::{Dequeued, wait_for_server};
+use crate::upstream::concurrency_queue::queue_failure;
 use crate::upstream::ntlm_pinning;
 
 impl<'s> ExchangeDriver<'s> {
@@ -75,42 +76,44 @@ impl<'s> ExchangeDriver<'s> {
     }
 
     /// Acquires a slot on a server with `maxConnections`, and queues if there is none. Also returns
-    /// the version of the service that the pick refers to, if a reload may have changed it.
+    /// the version of the load balancer that the pick refers to.
     pub(super) async fn admit(
         &self,
-        (service, balancer): (&Service, &LoadBalancer),
-        (request, record): (&Request, &mut AccessRecord),
-        connection: &ClientConnectionInfo,
+        service: &'s Arc<Service>,
+        mut balancer: &'s LoadBalancer,
+        exchange: &mut Exchange,
         reroute: Option<Reroute>,
-    ) -> Result<(Option<Arc<Service>>, Pick, InFlightGuard), ProxyError> {
-        let failed = self.failed_servers();
-        let pick = |balancer: &LoadBalancer| self.pick_server(balancer, request, reroute);
-        // An earlier attempt may have waited through a reload.
-        let immediate = failed.is_empty().then(|| pick(balancer)).flatten().and_then(|pick| {
-            Some(Dequeued {
-                slot: balancer.pool.try_acquire_slot(&pick, failed)?,
-                service: None,
-                pick,
-            })
-        });
-        let Dequeued { service, mut pick, slot: (index, in_flight) } = match immediate {
-            Some(admitted) => admitted,
+    ) -> Result<(&'s LoadBalancer, Pick, InFlightGuard), ProxyError> {
+        let (failed, pool) = (self.failed_servers(), &balancer.pool);
+        // The queue also picks at once, so a request that has failed before needs no pick here.
+        let first =
+            failed.is_empty().then(|| self.pick_server(balancer, &exchange.request, reroute));
+        let immediate =
+            first.flatten().and_then(|it| Some((pool.try_acquire_slot(&it, failed)?, it)));
+        let (mut pick, (index, in_flight)) = match immediate {
+            Some((slot, pick)) => (pick, slot),
             None => {
-                let (queued_at, origin) = (Instant::now(), (&**self.worker, &self.downstream));
-                let may_move = |to: &Service| !self.has_missed_guard(to, (request, connection));
-                let result =
-                    wait_for_server(origin, (&service.name, balancer), failed, pick, may_move)
-                        .await;
-                *record.queue_duration.get_or_insert_default() += queued_at.elapsed();
+                self.expect_more_waits();
+                let (queued_at, mut body) = (Instant::now(), exchange.request.body.take());
+                let waiting = pool.wait_for_slot(failed, || {
+                    let current = self.current_version(service, exchange);
+                    balancer = current
+                        .and_then(|it| it.load_balancer())
+                        .ok_or(QueueError::NoHealthyServer)?;
+                    let pick = self.pick_server(balancer, &exchange.request, reroute);
+                    Ok((Arc::clone(&balancer.pool), pick.ok_or(QueueError::NoHealthyServer)?))
+                });
+                let result = self.downstream.wait_unsent(&mut body, waiting).await;
+                exchange.request.body = body;
+                *exchange.record.queue_duration.get_or_insert_default() += queued_at.elapsed();
                 self.attempts.queued_at.set(Some(CoarseInstant::from_instant(queued_at)));
-                result?
+                result?.map_err(|error| queue_failure(error, &service.name))?
             }
         };
         if index != pick.index {
-            let balancer = service.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
-            pick = balancer.pool.assign(index, self.pick_context(request));
+            pick = balancer.pool.assign(index, self.pick_context(&exchange.request));
         }
-        Ok((service, pick, in_flight))
+        Ok((balancer, pick, in_flight))
     }
 
     /// Acts on the result of a server that was a substitute or on trial.

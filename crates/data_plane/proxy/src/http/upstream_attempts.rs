@@ -19,7 +19,6 @@ use crate::observe::{ServiceCall, UpstreamTimer, spans};
 use crate::upstream::attempt::{Attempt, AttemptProgress, Reroute};
 use crate::upstream::balancer_feedback::{self, RequestTracker};
 use crate::upstream::concurrency_queue::{queue_failure, record_queue_outcome};
-use crate::upstream::connect::removed_server_failure;
 use crate::upstream::forward::forward;
 use crate::upstream::watched_forward::forward_watched;
 
@@ -30,8 +29,8 @@ impl<'s> ExchangeDriver<'s> {
     /// Returns `false` if the parent service must choose another child.
     pub(super) async fn try_servers(
         &mut self,
-        service: &'s Service,
-        balancer: &'s LoadBalancer,
+        mut service: &'s Arc<Service>,
+        mut balancer: &'s LoadBalancer,
         exchange: &mut Exchange,
     ) -> bool {
         let cookie_count = self.chain.sticky_cookies.len();
@@ -59,16 +58,28 @@ impl<'s> ExchangeDriver<'s> {
         }
         if !balancer.pool.track_record().is_answering()
             && let Some(outage) = self.enter_outage(service, balancer)
-            && Box::pin(self.hold(&outage, service, exchange)).await == AfterHold::Stop
+            && Box::pin(self.await_first_attempt(&outage, (service, balancer), exchange)).await
+                == AfterHold::Stop
         {
             return true;
         }
         loop {
+            if self.has_waited {
+                let Some(current) = self.resume(service, exchange) else { return true };
+                (service, balancer) = (current, current.load_balancer().unwrap_or(balancer));
+            }
             let timer = UpstreamTimer::start(&exchange.record, self.downstream.upload_wait());
             let result = self.try_server(service, balancer, exchange).await;
             if let Some(queued_at) = self.attempts.queued_at.take() {
                 let client = self.downstream.balancing_key(&exchange.request);
                 record_queue_outcome(&balancer.pool, client, queued_at, &result);
+                // A change of its route has ended the wait.
+                if result.as_ref().is_err_and(|it| it.reason == ReasonCode::NoHealthyServer)
+                    && self.current_version(service, exchange).is_none()
+                {
+                    self.has_waited = true;
+                    continue;
+                }
             }
             self.store_result(result, timer, exchange);
             if balancer.denies_accel_redirect {
@@ -96,7 +107,7 @@ impl<'s> ExchangeDriver<'s> {
     /// Waits after all servers have failed. Returns `false` if they are not tried again.
     async fn await_another_round(
         &mut self,
-        service: &Service,
+        service: &'s Arc<Service>,
         balancer: &LoadBalancer,
         exchange: &mut Exchange,
     ) -> bool {
@@ -125,7 +136,7 @@ impl<'s> ExchangeDriver<'s> {
         self.connect_retry_count += 1;
         self.discard_failure(exchange);
         self.attempts.failed.clear();
-        if let Err(failure) = self.downstream.wait_before_retry(delay).await {
+        if let Err(failure) = self.wait_before_retry(delay, exchange).await {
             self.store_result(Err(failure), None, exchange);
             return false;
         }
@@ -166,38 +177,28 @@ impl<'s> ExchangeDriver<'s> {
     }
 
     /// Picks a server and sends it the request. After a failure, the history says where to go next.
-    #[expect(clippy::too_many_lines, reason = "a nested future would cost every request")]
     async fn try_server(
         &mut self,
-        service: &Service,
-        balancer: &LoadBalancer,
+        service: &'s Arc<Service>,
+        balancer: &'s LoadBalancer,
         exchange: &mut Exchange,
     ) -> Result<Response, ProxyError> {
-        let Exchange { request, record, connection, .. } = exchange;
         let reroute = self.attempts.reroute.take();
-        if request.body.is_spent() {
+        if exchange.request.body.is_spent() {
             return Err(
                 ProxyError::before_sending(ReasonCode::Internal).with_detail(BodyError::Spent)
             );
         }
-        let reloaded = if self.has_waited {
-            self.current_service(service, (request, connection))
-        } else {
-            None
-        };
-        let balancer = reloaded.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
-        let current;
         let (balancer, pick, in_flight) = if balancer.pool.has_limits() {
-            let admitted =
-                Box::pin(self.admit((service, balancer), (request, record), connection, reroute))
-                    .await?;
-            current = admitted.0;
-            let balancer = current.as_deref().and_then(Service::load_balancer).unwrap_or(balancer);
-            (balancer, admitted.1, Some(admitted.2))
+            let (balancer, pick, in_flight) =
+                Box::pin(self.admit(service, balancer, exchange, reroute)).await?;
+            (balancer, pick, Some(in_flight))
         } else {
             let no_server = || queue_failure(QueueError::NoHealthyServer, &service.name);
-            (balancer, self.pick_server(balancer, request, reroute).ok_or_else(no_server)?, None)
+            let pick = self.pick_server(balancer, &exchange.request, reroute);
+            (balancer, pick.ok_or_else(no_server)?, None)
         };
+        let Exchange { request, record, .. } = exchange;
         let (worker, server) = (self.worker, &balancer.servers[pick.index]);
         self.last_server_id = Some(server.endpoint.id);
         current_work::with(|work| work.server_id.set(self.last_server_id));
@@ -237,11 +238,7 @@ impl<'s> ExchangeDriver<'s> {
             balancer.strip_cookie_prefix(&mut request.headers);
         }
         let propagated = spans::start_upstream_span(record, service, server, request);
-        let mut result = if self.has_waited
-            && self.must_skip_server((&service.name, &server.url), (request, connection), record)
-        {
-            Err(removed_server_failure())
-        } else if server.endpoint.needs_watch() {
+        let mut result = if server.endpoint.needs_watch() {
             Box::pin(forward_watched(&attempt, request)).await
         } else {
             forward(&attempt, request).await

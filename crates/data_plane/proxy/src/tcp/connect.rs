@@ -9,12 +9,16 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use exchange::ProxyError;
-use routing::layer4::{Layer4Client, Layer4LoadBalancer, Layer4Service, PickedServer, TcpRoute};
-use routing::{Endpoint, FailureStage, InFlightGuard, QueueError, UsageGuard, UsageKind};
+use routing::layer4::{Layer4Client, Layer4LoadBalancer, PickedServer};
+use routing::{
+    Endpoint, FailureStage, InFlightGuard, QueueError, Reachability, ServerPool, UsageGuard,
+    UsageKind,
+};
 use telemetry::ReasonCode;
 use telemetry::metrics::GaugeGuard;
 
 use super::postgres;
+use super::resume::ConnectionRouting;
 use crate::coarse_clock::TICK;
 use crate::connection_log::ConnectionLog;
 use crate::net::{self, BufferedSocket, ConnectMode, Socket, first_completed};
@@ -22,7 +26,7 @@ use crate::upstream::attempt::blames_endpoint;
 use crate::upstream::concurrency_queue::queue_failure;
 use crate::upstream::connect::{
     ClientAddresses, SERVER_HANDSHAKE_TIMEOUT, connect_failure, connect_with_timeout,
-    handshake_tls, removed_server_failure, send_proxy_header,
+    handshake_tls, send_proxy_header,
 };
 use crate::upstream::loop_detection::{self, HopCount, PendingConnect, SelfConnection};
 use crate::upstream::recovery_probes;
@@ -69,19 +73,19 @@ pub(super) struct UpstreamConnection {
 /// Tries the servers of a router's service until one accepts. Returns `None` if none does.
 pub(super) async fn connect(
     worker: &Worker,
-    route: &TcpRoute,
+    routing: &mut ConnectionRouting<'_>,
     origin: &ClientOrigin<'_>,
     log: &mut ConnectionLog,
 ) -> Option<UpstreamConnection> {
     let ClientAddresses { source, destination } = origin.addresses;
     let mut selector = ServerSelector {
         worker,
-        service: Arc::clone(&route.service),
+        routing,
         client: Layer4Client::new(source.ip(), Some(destination.ip())),
         dialed: Vec::new(),
         failed: Vec::new(),
         retry_count: 0,
-        retry_delay: None,
+        next_round: None,
     };
     let loop_count =
         loop_detection::await_loop_count(origin.socket_addresses.0, origin.socket_addresses.1)
@@ -91,18 +95,14 @@ pub(super) async fn connect(
     loop {
         let next = match dials.is_empty() {
             true => Some(selector.next_server(origin, log).await?),
-            false => selector.rival(),
+            false => selector.rival(log).ok()?,
         };
         let mut patience = TICK;
         if let Some((pick, in_flight)) = next {
             selector.dialed.push(pick.server().endpoint.id);
             patience = pick.server().endpoint.connect_time.hedge_delay();
             latest = Some((Arc::clone(&pick.balancer), pick.pick.index));
-            let is_removed = selector.retries_removed_server(&pick);
             dials.push(Box::pin(async move {
-                if is_removed {
-                    return (Err(removed_server_failure()), pick);
-                }
                 (connect_server(&pick, in_flight, origin, loop_count).await, pick)
             }));
         }
@@ -142,42 +142,52 @@ fn start_probes(balancer: &Layer4LoadBalancer, index: usize) {
 type Admitted = (PickedServer, Option<InFlightGuard>);
 
 /// Selects the servers for one connection.
-struct ServerSelector<'a> {
+struct ServerSelector<'a, 'r> {
     worker: &'a Worker,
-    /// A queued connection follows reloads.
-    service: Arc<Layer4Service>,
+    routing: &'a mut ConnectionRouting<'r>,
     client: Layer4Client,
     /// The endpoint IDs of all attempts, and of those that have failed.
     dialed: Vec<u64>,
     failed: Vec<u64>,
-    /// The rounds of `connectRetries` so far, and the delay before the next, if there is one.
+    /// The rounds of `connectRetries` so far.
     retry_count: u32,
-    retry_delay: Option<Duration>,
+    /// The delay before the next round, if there is one, and the pool that has asked for it.
+    next_round: Option<(Duration, Arc<ServerPool>)>,
 }
 
-impl ServerSelector<'_> {
+impl ServerSelector<'_, '_> {
     fn has_peers(&self) -> bool {
-        self.service.load_balancer().is_none_or(|balancer| balancer.servers.len() > 1)
+        self.routing.route.service.load_balancer().is_none_or(|balancer| balancer.servers.len() > 1)
     }
 
     fn pick(&self) -> Option<PickedServer> {
-        self.service.pick(&self.client, self.worker.clock.coarse_now(), &self.failed)
+        self.routing.route.service.pick(&self.client, self.worker.clock.coarse_now(), &self.failed)
     }
 
     fn is_untried(&self, pick: &PickedServer) -> bool {
         !self.dialed.contains(&pick.server().endpoint.id)
     }
 
-    /// Returns `true` if `connectRetries` has started over, and a reload has removed this server.
-    fn retries_removed_server(&self, picked: &PickedServer) -> bool {
-        let address = picked.balancer.pool.server_name(picked.pick.index);
-        self.retry_count > 0 && !self.worker.snapshot().has_tcp_server(&picked.service, address)
+    /// Picks from the current route after a wait. Fails if a middleware of that route denies the
+    /// connection.
+    fn resume(&mut self, log: &mut ConnectionLog) -> Result<Option<PickedServer>, ReasonCode> {
+        let resumed = self.routing.resume(self.worker);
+        log.record_router(&self.routing.route.name, &self.routing.route.service.name);
+        match resumed {
+            Ok(()) => Ok(self.pick()),
+            Err(ReasonCode::NoHealthyServer) => Ok(None),
+            Err(reason) => {
+                log.record_rejection(reason);
+                Err(reason)
+            }
+        }
     }
 
     /// Returns a server to try beside a late one. A client with affinity keeps picking its own
     /// server until the probes confirm the outage.
-    fn rival(&self) -> Option<Admitted> {
-        self.try_admit(self.pick()?).ok().filter(|(pick, _)| self.is_untried(pick))
+    fn rival(&mut self, log: &mut ConnectionLog) -> Result<Option<Admitted>, ReasonCode> {
+        let admitted = self.resume(log)?.and_then(|pick| self.try_admit(pick).ok());
+        Ok(admitted.filter(|(pick, _)| self.is_untried(pick)))
     }
 
     /// Returns the next server, and queues if all are at their limit.
@@ -186,9 +196,12 @@ impl ServerSelector<'_> {
         origin: &ClientOrigin<'_>,
         log: &mut ConnectionLog,
     ) -> Option<Admitted> {
-        let mut pick = self.pick().filter(|pick| self.is_untried(pick));
-        if pick.is_none()
-            && let Some(delay) = self.retry_delay.take()
+        let mut pick = match self.dialed.is_empty() {
+            true => self.pick(),
+            false => self.resume(log).ok()?.filter(|pick| self.is_untried(pick)),
+        };
+        while pick.is_none()
+            && let Some((delay, pool)) = self.next_round.take()
         {
             tokio::time::sleep(delay).await;
             if origin.has_left() {
@@ -198,12 +211,19 @@ impl ServerSelector<'_> {
             self.retry_count += 1;
             self.dialed.clear();
             self.failed.clear();
-            pick = self.pick();
+            pick = self.resume(log).ok()?;
+            // A container that restarts takes its server or router with it, which is like a refusal.
+            if pick.is_none()
+                && pool.reachability(self.worker.clock.coarse_now()) != Reachability::Down
+            {
+                self.plan_round(&pool, &ProxyError::before_sending(ReasonCode::ConnectFailed));
+            }
         }
         let Some(pick) = pick else {
             if self.dialed.is_empty() {
-                let failure = ProxyError::before_sending(ReasonCode::NoHealthyServer)
-                    .with_detail(format_args!("{}: no healthy server", self.service.name));
+                let failure = ProxyError::before_sending(ReasonCode::NoHealthyServer).with_detail(
+                    format_args!("{}: no healthy server", self.routing.route.service.name),
+                );
                 log.record_failure(self.worker, None, &failure);
             }
             return None;
@@ -213,16 +233,24 @@ impl ServerSelector<'_> {
             Err(pick) => pick,
         };
         let queued_at = Instant::now();
-        let result = Box::pin(self.queue(pick, origin)).await;
+        let result = Box::pin(self.queue(pick, origin, log)).await;
         *log.queue_duration.get_or_insert_default() += queued_at.elapsed();
         match result {
             Ok(admitted) => return Some(admitted),
-            Err(QueueError::ClientGone) => log.record_rejection(ReasonCode::ClientGone),
-            Err(error) => {
-                log.record_failure(self.worker, None, &queue_failure(error, &self.service.name))
+            Err(Some(QueueError::ClientGone)) => log.record_rejection(ReasonCode::ClientGone),
+            // A middleware has denied the connection.
+            Err(None) => {}
+            Err(Some(error)) => {
+                let failure = queue_failure(error, &self.routing.route.service.name);
+                log.record_failure(self.worker, None, &failure);
             }
         }
         None
+    }
+
+    fn plan_round(&mut self, pool: &Arc<ServerPool>, failure: &ProxyError) {
+        let delay = pool.connect_retry_delay(failure, self.retry_count);
+        self.next_round = delay.map(|delay| (delay, Arc::clone(pool)));
     }
 
     fn try_admit(&self, mut picked: PickedServer) -> Result<Admitted, PickedServer> {
@@ -243,24 +271,22 @@ impl ServerSelector<'_> {
         &mut self,
         picked: PickedServer,
         origin: &ClientOrigin<'_>,
-    ) -> Result<Admitted, QueueError> {
+        log: &mut ConnectionLog,
+    ) -> Result<Admitted, Option<QueueError>> {
         let PickedServer { mut service, mut balancer, .. } = picked;
         let (pool, failed) = (Arc::clone(&balancer.pool), self.failed.clone());
+        let mut is_denied = false;
         let waiting = pool.wait_for_slot(&failed, || {
             if origin.has_left() {
                 return Err(QueueError::ClientGone);
             }
-            let snapshot = self.worker.snapshot();
-            if let Some(current) =
-                snapshot.tcp_services.get(&self.service.name).and_then(|it| it.compiled.as_ref())
-            {
-                self.service = Arc::clone(&current.0);
-            }
-            let picked = self.pick().ok_or(QueueError::NoHealthyServer)?;
+            let picked = self.resume(log).inspect_err(|_| is_denied = true);
+            let picked = picked.ok().flatten().ok_or(QueueError::NoHealthyServer)?;
             (service, balancer) = (picked.service, picked.balancer);
             Ok((Arc::clone(&balancer.pool), picked.pick))
         });
-        let (mut pick, (index, in_flight)) = waiting.await?;
+        let (mut pick, (index, in_flight)) =
+            waiting.await.map_err(|it| (!is_denied).then_some(it))?;
         pick.index = index;
         Ok((PickedServer { service, balancer, pick }, Some(in_flight)))
     }
@@ -285,7 +311,7 @@ impl ServerSelector<'_> {
     ) {
         let (endpoint, clock) = (&picked.server().endpoint, &self.worker.clock);
         self.failed.push(endpoint.id);
-        self.retry_delay = picked.balancer.pool.connect_retry_delay(failure, self.retry_count);
+        self.plan_round(&picked.balancer.pool, failure);
         if !blames_endpoint(failure, endpoint, origin.is_port_range) {
             return;
         }

@@ -25,8 +25,8 @@ pub(crate) enum RouteDecision {
     Tcp {
         route: Arc<TcpRoute>,
         is_postgres: bool,
-        /// The SNI hostname.
-        server_name: Option<Box<str>>,
+        /// Set if the connection was routed as TLS.
+        hello: Option<ClientHello>,
     },
     /// The HTTP routers handle it.
     Http,
@@ -70,7 +70,7 @@ pub(crate) async fn route_connection(
         ConnectionRouteMatch::Http => None,
         ConnectionRouteMatch::Tcp(route) => {
             let route = Arc::clone(route);
-            Some(RouteDecision::Tcp { route, is_postgres: false, server_name: None })
+            Some(RouteDecision::Tcp { route, is_postgres: false, hello: None })
         }
         ConnectionRouteMatch::NoMatch => Some(RouteDecision::Closed),
     };
@@ -93,9 +93,9 @@ pub(crate) async fn route_connection(
             return match timer.timeout(Box::pin(postgres::accept_ssl_request(socket))).await {
                 Some(Ok(true)) => {
                     let hello = timer.timeout(Box::pin(peek_client_hello(socket))).await.flatten();
-                    match hello.map(|hello| route_tls(routes, client, &hello)) {
-                        Some(RouteDecision::Tcp { route, server_name, .. }) => {
-                            RouteDecision::Tcp { route, is_postgres: true, server_name }
+                    match hello.map(|hello| route_tls(routes, client, hello)) {
+                        Some(RouteDecision::Tcp { route, hello, .. }) => {
+                            RouteDecision::Tcp { route, is_postgres: true, hello }
                         }
                         _ => RouteDecision::Closed,
                     }
@@ -112,7 +112,7 @@ pub(crate) async fn route_connection(
         return RouteDecision::Http;
     }
     match timer.timeout(Box::pin(peek_client_hello(socket))).await {
-        Some(Some(hello)) => route_tls(routes, client, &hello),
+        Some(Some(hello)) => route_tls(routes, client, hello),
         // Leave it to TLS termination to send the alert.
         Some(None) => RouteDecision::Http,
         None => RouteDecision::Closed,
@@ -132,6 +132,21 @@ pub(crate) fn route_silent_client(
     if period == SilencePeriod::Short && !routes.skips_tls_sniffing() {
         return None;
     }
+    find_route(routes, client, None)
+}
+
+/// Returns the route of a connection whose first bytes are known.
+pub(super) fn find_route(
+    routes: &EntryPointRoutes,
+    client: TcpClient,
+    hello: Option<&ClientHello>,
+) -> Option<Arc<TcpRoute>> {
+    if let Some(hello) = hello {
+        return match route_tls(routes, client, hello.clone()) {
+            RouteDecision::Tcp { route, .. } => Some(route),
+            RouteDecision::Http | RouteDecision::Closed => None,
+        };
+    }
     let view =
         TcpConnectionView { client: client.address, server_name: "", alpn_protocols: Vec::new() };
     match routes.tcp.match_plain(&view) {
@@ -141,7 +156,7 @@ pub(crate) fn route_silent_client(
     }
 }
 
-fn route_tls(routes: &EntryPointRoutes, client: TcpClient, hello: &ClientHello) -> RouteDecision {
+fn route_tls(routes: &EntryPointRoutes, client: TcpClient, hello: ClientHello) -> RouteDecision {
     let alpn_protocols: Vec<&[u8]> = hello.alpn_protocols.iter().map(Vec::as_slice).collect();
     let server_name = hello.server_name.as_deref().unwrap_or_default();
     let is_challenge = alpn_protocols.contains(&ACME_TLS_ALPN);
@@ -164,11 +179,9 @@ fn route_tls(routes: &EntryPointRoutes, client: TcpClient, hello: &ClientHello) 
         {
             RouteDecision::Http
         }
-        ConnectionRouteMatch::Tcp(route) => RouteDecision::Tcp {
-            route: Arc::clone(route),
-            is_postgres: false,
-            server_name: hello.server_name.as_deref().map(Into::into),
-        },
+        ConnectionRouteMatch::Tcp(route) => {
+            RouteDecision::Tcp { route: Arc::clone(route), is_postgres: false, hello: Some(hello) }
+        }
         ConnectionRouteMatch::NoMatch => RouteDecision::Closed,
     }
 }

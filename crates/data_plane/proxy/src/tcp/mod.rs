@@ -4,6 +4,7 @@ mod connect;
 mod dead_peer;
 mod match_route;
 mod postgres;
+mod resume;
 
 use std::cell::RefCell;
 use std::net::{IpAddr, SocketAddr};
@@ -11,6 +12,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use codec::client_hello::ClientHello;
 use exchange::ConnectionPermit;
 use routing::layer4::{TcpRoute, TcpTlsMode, TlsTermination};
 use rustls::ServerConfig;
@@ -20,6 +22,7 @@ use tls::ServerConfigSelection;
 pub(crate) use self::match_route::{
     RouteDecision, TcpClient, route_connection, route_silent_client,
 };
+use self::resume::ConnectionRouting;
 use crate::coarse_clock::{DeadlineTimer, WorkScope};
 use crate::connection_log::ConnectionLog;
 use crate::entry_point_settings::EntryPointSettings;
@@ -55,8 +58,10 @@ pub(crate) struct TcpConnection {
     pub(crate) late_header: Option<HeaderPolicy>,
     /// The entry point's settings.
     pub(crate) entry_point: Arc<EntryPointSettings>,
-    /// The SNI hostname.
-    pub(crate) server_name: Option<Box<str>>,
+    /// See [`TcpClient::is_unknown`].
+    pub(crate) is_client_unknown: bool,
+    /// Set if the connection was routed as TLS.
+    pub(crate) hello: Option<ClientHello>,
 }
 
 /// Both sockets of a proxied connection, and the guards that count it.
@@ -70,15 +75,17 @@ struct Established {
 
 /// Serves a connection until it closes. Large values are boxed, because a future keeps room for
 /// each place that a value has moved through.
-pub(crate) async fn serve(mut connection: Box<TcpConnection>, route: Arc<TcpRoute>) {
+pub(crate) async fn serve(connection: Box<TcpConnection>, mut route: Arc<TcpRoute>) {
     let worker = Rc::clone(&connection.worker);
     let timer = Rc::clone(&connection.timer);
     let entry_point = Arc::clone(&connection.entry_point);
-    let (client, server_name) = (connection.client, connection.server_name.take());
+    let client = connection.client;
+    let server_name: Option<Box<str>> =
+        connection.hello.as_ref().and_then(|hello| hello.server_name.as_deref()).map(Box::from);
     let mut log = ConnectionLog::new(&route.name, &route.service.name);
     let transfer = TransferStats::default();
     let _work = WorkScope(&timer);
-    let established = Box::pin(establish(connection, &route, &mut log)).await;
+    let established = Box::pin(establish(connection, &mut route, &mut log)).await;
     if let Some(established) = established {
         let ip = client.ip().to_canonical();
         relay_until_closed(&established, (&worker, &timer), (&route, ip), &mut log, &transfer)
@@ -91,20 +98,22 @@ pub(crate) async fn serve(mut connection: Box<TcpConnection>, route: Arc<TcpRout
 /// Admits a connection, terminates its TLS, and connects to a server.
 async fn establish(
     connection: Box<TcpConnection>,
-    route: &TcpRoute,
+    route: &mut Arc<TcpRoute>,
     log: &mut ConnectionLog,
 ) -> Option<Box<Established>> {
     let TcpConnection { worker, mut socket, timer, load_guard, client, local, .. } = *connection;
-    let ip = client.ip().to_canonical();
-    let mut permits = Vec::new();
-    for middleware in &route.middlewares {
-        let Some(permit) = middleware.admit(ip) else {
-            tracing::debug!(router = &*route.name, client = %ip, "connection denied by a middleware");
-            log.record_rejection(ReasonCode::Middleware);
-            return None;
-        };
-        permits.extend(Some(permit).filter(|permit| permit.is_counted()));
-    }
+    let mut routing = ConnectionRouting {
+        route,
+        entry_point: &connection.entry_point.name,
+        client: TcpClient {
+            address: client.ip().to_canonical(),
+            is_unknown: connection.is_client_unknown,
+        },
+        hello: connection.hello.as_ref(),
+        permits: Vec::new(),
+    };
+    routing.admit().map_err(|reason| log.record_rejection(reason)).ok()?;
+    let route = &**routing.route;
     if let Err(reason) = admission::admit_connection(&worker, &timer, route).await {
         socket.stream.reset_on_close();
         log.record_rejection(reason);
@@ -130,7 +139,7 @@ async fn establish(
             && matches!(route.tls_mode, TcpTlsMode::PassedThrough),
         has_client_data: !socket.read_buffer.is_empty() || socket.stream.has_unread_bytes(),
     };
-    let connecting = Box::pin(connect::connect(&worker, route, &origin, log));
+    let connecting = Box::pin(connect::connect(&worker, &mut routing, &origin, log));
     // The timer has no deadline, so only an abort ends this wait.
     let Some(connected) = timer.timeout(connecting).await else {
         let reason = if timer.is_shed() { ReasonCode::MemoryShort } else { ReasonCode::Shutdown };
@@ -141,7 +150,7 @@ async fn establish(
         server: connected?,
         client: RefCell::new(socket),
         late_header: connection.late_header,
-        _permits: permits,
+        _permits: routing.permits,
         _load_guard: load_guard,
     }))
 }

@@ -237,14 +237,6 @@ pub(crate) fn connect_failure(error: &io::Error) -> ProxyError {
     ProxyError::before_sending(reason).with_detail(error)
 }
 
-/// Returns the failure of a retry whose server a reload has removed. Its address may belong to
-/// another site by now, so it counts as unreachable without a connection.
-#[cold]
-pub(crate) fn removed_server_failure() -> ProxyError {
-    ProxyError::before_sending(ReasonCode::ConnectFailed)
-        .with_detail("the server has been removed from its service")
-}
-
 /// Describes a failed Unix socket connection in terms of the file, which is what the operator must
 /// fix.
 fn unix_socket_failure(path: &Path, error: &io::Error) -> ProxyError {

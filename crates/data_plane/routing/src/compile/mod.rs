@@ -206,7 +206,7 @@ pub fn compile(
             entry_points,
             udp_routes: layer4.udp_routes,
             services: runtime.services.clone(),
-            tcp_services: runtime.tcp_services.clone(),
+            absent_routers: Default::default(),
             replicated_states,
             needs_raw_head: cached_middlewares.needs_raw_head(),
         }),

@@ -14,10 +14,23 @@ use crate::{Route, RouteTarget, Service, ServiceKind};
 pub(super) fn build() -> Box<IndexedRouter> {
     let name: Arc<str> = "ambiguous-path@internal".into();
     let rule = Rule::parse("PathPrefix(`/`)", RuleSyntax::V3).expect("the rule is valid");
+    let route = build_route(&name, &rule);
+    Box::new(IndexedRouter {
+        rule: Arc::new(rule),
+        priority: 0,
+        tie_breaker: (0, name),
+        placement: Default::default(),
+        access: Default::default(),
+        route: Arc::new(route),
+    })
+}
+
+/// Returns a route that responds with 400.
+pub(super) fn build_route(name: &Arc<str>, rule: &Rule) -> Route {
     let kind = ServiceKind::Internal(Arc::new(AmbiguousPathService));
-    let service = Service { name: Arc::clone(&name), stages: Box::default(), kind };
-    let route = Route {
-        name: Arc::clone(&name),
+    let service = Service { name: Arc::clone(name), stages: Box::default(), kind };
+    Route {
+        name: Arc::clone(name),
         rule: rule.shared_text(),
         stages: Box::default(),
         target: RouteTarget::Service(Arc::new(service)),
@@ -27,21 +40,13 @@ pub(super) fn build() -> Box<IndexedRouter> {
         has_gateway_listener: false,
         cert_resolver: None,
         denied_characters: Default::default(),
-        service_name: Arc::clone(&name),
+        service_name: Arc::clone(name),
         observability: Default::default(),
         timeouts: None,
         sampler: Arc::default(),
         next_copy_at: Default::default(),
         load: Default::default(),
-    };
-    Box::new(IndexedRouter {
-        rule: Arc::new(rule),
-        priority: 0,
-        tie_breaker: (0, name),
-        placement: Default::default(),
-        access: Default::default(),
-        route: Arc::new(route),
-    })
+    }
 }
 
 struct AmbiguousPathService;

@@ -14,6 +14,7 @@
 //!
 //! A reload clones the index and rebuilds only the buckets of the changed routers' hosts.
 
+mod absent_routers;
 mod ambiguous_route;
 mod bucket;
 mod closed_routes;
@@ -41,6 +42,7 @@ use config::dynamic::ObjectMap;
 use exchange::{ClientConnectionInfo, Request};
 use foldhash::{HashMap, HashMapExt, HashSet};
 
+pub use self::absent_routers::AbsentRouters;
 use self::bucket::{Bucket, HostBuckets};
 pub use self::flat_order::{ClaimingRouter, flatten_claims};
 pub use self::order::Placement;

@@ -155,7 +155,7 @@ impl ServerPool {
     }
 
     /// Returns `true` if a server has this URL or address.
-    pub(crate) fn has_server(&self, name: &str) -> bool {
+    pub fn has_server(&self, name: &str) -> bool {
         self.members.iter().any(|member| *member.name == *name)
     }
 

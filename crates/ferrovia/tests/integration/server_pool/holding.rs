@@ -149,21 +149,24 @@ fn held_request_is_routed_afresh_as_its_client_sent_it() {
 #[test]
 fn held_request_meets_a_new_guard_or_gets_503_if_its_body_is_gone() {
     let allowlist = json!({"ipAllowList": {"sourceRange": ["192.0.2.1"]}});
-    // This body is still a stream when `buffering` takes it.
-    let chunked =
-        b"PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
-    let buffering = json!({"buffering": {"maxRequestBodyBytes": 1000}});
-    for (old, expected) in [(json!({"compress": {}}), "403"), (buffering, "503")] {
+    // This body is still a stream when a middleware takes it.
+    let chunked = b" / HTTP/1.1\r\nHost: a\r\nContent-Type: application/grpc-web-text\r\n\
+        Transfer-Encoding: chunked\r\n\r\n4\r\neHh4\r\n0\r\n\r\n";
+    for (old, method, expected) in [
+        (json!({"headers": {"customRequestHeaders": {"X-Release": "1"}}}), "PUT", "403"),
+        (json!({"buffering": {"maxRequestBodyBytes": 1000}}), "PUT", "403"),
+        (json!({"grpcWeb": {}}), "POST", "503"),
+    ] {
         let mut site = StoppedSite::new(json!({}), |http| use_middleware(http, old));
         let mut waiting = site.proxy.connect();
-        waiting.send(chunked);
+        waiting.send(&[method.as_bytes(), chunked].concat());
         await_hold(&site.proxy);
         let new = Host::start("b");
         site.apply(|http| {
             use_middleware(http, allowlist.clone());
             move_to(http, &new);
         });
-        assert_eq!((&*answer(waiting), new.count("PUT")), (expected, 0));
+        assert_eq!((&*answer(waiting), new.count(method)), (expected, 0));
     }
 }
 

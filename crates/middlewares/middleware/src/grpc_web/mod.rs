@@ -115,6 +115,9 @@ impl Middleware for GrpcWeb {
         request.headers.insert(TE, HeaderValue::from_static("trailers"));
         if is_web {
             request.body = DecodedBody::wrap(request.body.take(), is_text);
+            if is_text {
+                request.mark_body_edited();
+            }
         }
         *state = Some(Box::new(TranslationState { is_text, origin }));
         MiddlewareFlow::Continue

@@ -192,6 +192,7 @@ impl<'a> RequestInfo<'a> {
             // No upstream gets them.
             keeps_range: _,
             is_repeat: _,
+            has_edited_body: _,
             is_accel_redirect: _,
             hidden_credentials: _,
             own_headers: _,

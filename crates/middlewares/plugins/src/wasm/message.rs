@@ -116,7 +116,9 @@ impl GuestExchange {
         let body = &mut self.bodies[0];
         let is_replaced = body.is_eof && body.replacement.is_some();
         let before = is_replaced.then(|| std::mem::take(&mut body.buffer).into());
-        body.restore_or_replace(&mut request.body);
+        if body.restore_or_replace(&mut request.body) {
+            request.mark_body_edited();
+        }
         if !self.edited_headers.is_empty() {
             EditedHeaders::new(std::mem::take(&mut self.edited_headers), &[])
                 .remove_other_copies(request);
