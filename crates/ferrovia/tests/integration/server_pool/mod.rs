@@ -2,6 +2,7 @@
 
 mod avoidance;
 mod changes;
+mod containers;
 mod holding;
 mod holding_conditions;
 mod host;
@@ -10,6 +11,8 @@ mod resending;
 mod retries;
 mod silence;
 mod spikes;
+mod uploads;
+mod waits;
 mod zones;
 
 use serde_json::{Value, json};
