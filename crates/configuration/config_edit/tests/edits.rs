@@ -155,6 +155,11 @@ fn texts() -> Vec<(String, String)> {
     for folder in ["examples", "scenarios", "crates/ferrovia/tests", "packaging"] {
         list(&root.join(folder), &mut files);
     }
+    // Stored data is no configuration. It is JSON on one line, for which every edit is declined.
+    let recorded = root.join("crates/ferrovia/tests/last_release");
+    files.retain(|file| {
+        !file.strip_prefix(&recorded).is_ok_and(|path| path.iter().any(|name| name == "data"))
+    });
     let mut texts: Vec<(String, String)> =
         WRITTEN.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     for (number, file) in files.into_iter().enumerate() {
