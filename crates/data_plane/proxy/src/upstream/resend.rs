@@ -24,9 +24,10 @@ const LATE_RESET_WAIT: Duration = Duration::from_millis(10);
 /// What a close without a response shows.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct CloseEvidence {
-    pub(super) was_pooled: bool,
-    /// The connection has closed right after the request, as a stale one does.
-    pub(super) is_prompt: bool,
+    /// A pooled connection has closed right after the request, as a stale one does.
+    pub(super) is_stale: bool,
+    /// The connection was new, so it may have waited in the backlog of a server that has stopped.
+    pub(super) was_new: bool,
     /// The kernel shows that the application has not read the request. An application can also read
     /// it and then reset, so this holds only for a request that may be duplicated.
     pub(super) is_unread: bool,
@@ -34,7 +35,7 @@ pub(crate) struct CloseEvidence {
 
 impl CloseEvidence {
     /// A connection that a firewall has forgotten.
-    pub(super) const FORGOTTEN: Self = Self { was_pooled: true, is_prompt: false, is_unread: true };
+    pub(super) const FORGOTTEN: Self = Self { is_stale: true, was_new: false, is_unread: true };
 }
 
 /// Returns `true` if a connection has closed within about one round trip of its request.
@@ -70,10 +71,9 @@ pub(super) async fn is_unread(connection: &Connection, failure: &ProxyError) -> 
 /// Returns `true` if [`recover`] applies to a failed request whose body is still there.
 pub(super) fn may_recover(attempt: &Attempt<'_>, request: &Request) -> bool {
     let close = attempt.progress.close.get();
-    let is_stale = close.was_pooled && close.is_prompt;
     !attempt.progress.is_repeated.get()
-        && (is_stale && request.method.is_idempotent()
-            || attempt.history.may_duplicate() && (close.is_unread || close.is_prompt))
+        && (close.is_stale && request.method.is_idempotent()
+            || attempt.history.may_duplicate() && (close.is_unread || close.was_new))
 }
 
 /// Sends a request to the same server again, or finds out whether that has gone away. If the result
@@ -88,14 +88,14 @@ pub(super) async fn recover(
     let mut is_unread = first.is_unread;
     progress.is_repeated.set(true);
     progress.may_have_been_read.set(!is_unread);
-    if first.was_pooled || is_unread {
+    if first.is_stale || is_unread {
         let failure = match forward_unpooled(attempt, request).await {
             Ok(response) => return Ok(response),
             Err(failure) => failure,
         };
         let second = progress.close.get();
         if failure.request_was_sent {
-            if !second.is_unread && !second.is_prompt {
+            if !second.was_new {
                 return Err(failure);
             }
             is_unread &= second.is_unread;

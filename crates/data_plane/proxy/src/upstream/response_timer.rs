@@ -140,8 +140,8 @@ impl<'a> ResponseTimer<'a> {
         }
         if !failure.is_abandoned {
             let waited = self.sent_at.map(|it| worker.clock.now() - it).unwrap_or_default();
-            let is_prompt = resend::has_closed_promptly(self.connection, waited);
-            progress.close.set(CloseEvidence { was_pooled, is_prompt, is_unread: false });
+            let is_stale = was_pooled && resend::has_closed_promptly(self.connection, waited);
+            progress.close.set(CloseEvidence { is_stale, was_new: !was_pooled, is_unread: false });
         } else if was_pooled && history.may_duplicate() {
             progress.close.set(CloseEvidence::FORGOTTEN);
         }
