@@ -91,7 +91,7 @@ fn failure_reason(endpoint: &Endpoint, now: CoarseInstant) -> Option<String> {
         let outage = endpoint.last_failures.outage()?;
         return Some(format!("down for {} s: {}", ago(&outage), outage.reason));
     }
-    let is_failing = endpoint.outcomes.trend() != RequestTrend::NotFailing;
+    let is_failing = endpoint.results.trend() != RequestTrend::NotFailing;
     let failure = endpoint.last_failures.failure().filter(|_| is_failing)?;
     Some(format!("a request failed {} s ago: {}", ago(&failure), failure.reason))
 }

@@ -44,7 +44,7 @@ impl CoarseInstant {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
 
-    pub(crate) fn from_bits(bits: u64) -> Self {
+    pub(crate) const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
 

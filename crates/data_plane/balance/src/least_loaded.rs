@@ -48,8 +48,9 @@ impl LeastTime {
         self.0.pick(members, |index| {
             // Traefik: a mean of zero makes the whole score zero, so a server that has not
             // responded yet, or never does, gets all requests regardless of how many are in flight.
-            members.load(index).response_time_ms(members.now()).max(1.0)
-                * (1.0 + members.effective_load(index))
+            let response_time_ms = members.load(index).response_time_ms(members.now()).max(1.0);
+            // Traefik ignores failures, so a server that fails immediately appears fastest.
+            (response_time_ms + members.penalty_ms(index)) * (1.0 + members.effective_load(index))
         })
     }
 }

@@ -9,21 +9,20 @@
 //!   is exact across workers
 //! - Other strategies: `least_loaded.rs`, `power_of_two.rs`, `rendezvous.rs`
 //! - Sticky cookies and stick tables: `sticky_cookie.rs`, `stick_table.rs`
-//! - Health: `health.rs`, `rise_fall.rs`, `failure_window.rs`, `rate_window.rs`
+//! - Health: `health.rs`, `rise_fall.rs`
 //! - What counts as a success, also for alerts: `success.rs`
 //! - Suspect, refusing and silent servers: `reachability/`
-//! - Servers that fail or stall beside their peers: `avoidance/`
+//! - The results of a server's requests, and what follows from them: `results/`
+//! - The shares of errors and of retries: `rate_window.rs`
 //! - The order of a queue whose clients leave: `abandonment.rs`
 //! - Latency: `load.rs`, `connect_time.rs`
 //! - Rate and concurrency limits: `counter_table.rs`. Workers share it, because with per-worker
 //!   counters a limit of two requests would allow two per core
 
 mod abandonment;
-pub mod avoidance;
 mod coarse_instant;
 mod connect_time;
 pub mod counter_table;
-mod failure_window;
 mod health;
 mod least_loaded;
 mod load;
@@ -33,6 +32,7 @@ mod power_of_two;
 mod rate_window;
 pub mod reachability;
 mod rendezvous;
+pub mod results;
 mod rise_fall;
 mod round_robin;
 mod session_lifetime;
@@ -44,7 +44,6 @@ mod success;
 pub use self::abandonment::Abandonment;
 pub use self::coarse_instant::CoarseInstant;
 pub use self::connect_time::ConnectTime;
-pub use self::failure_window::FailureWindow;
 pub use self::health::{HealthSnapshot, HealthState, HealthStatus, transition_count};
 pub use self::least_loaded::{LeastConnections, LeastTime};
 pub use self::load::LoadStats;

@@ -87,7 +87,7 @@ fn age(time: &AtomicU64, now: CoarseInstant) -> Duration {
 
 /// Falls with the square of the age: a server that was twice as slow as the others is tried after
 /// a second, and one that was 100 times as slow after ten.
-fn decay(age: Duration) -> f64 {
+pub(crate) fn decay(age: Duration) -> f64 {
     if age >= SAMPLE_LIFETIME { 0.0 } else { 1.0 / (1.0 + age.as_secs_f64().powi(2)) }
 }
 

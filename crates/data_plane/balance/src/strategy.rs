@@ -38,6 +38,12 @@ pub trait PoolMembers {
     /// Returns the member's load.
     fn load(&self, index: usize) -> &LoadStats;
 
+    /// Returns the milliseconds that the member's recent errors add to its response time.
+    fn penalty_ms(&self, index: usize) -> f64 {
+        let _ = index;
+        0.0
+    }
+
     /// Returns the time of the pick.
     fn now(&self) -> CoarseInstant;
 
@@ -73,6 +79,10 @@ impl<M: PoolMembers> PoolMembers for SlowStartFilter<'_, M> {
 
     fn load(&self, index: usize) -> &LoadStats {
         self.members.load(index)
+    }
+
+    fn penalty_ms(&self, index: usize) -> f64 {
+        self.members.penalty_ms(index)
     }
 
     fn now(&self) -> CoarseInstant {

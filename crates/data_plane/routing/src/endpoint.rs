@@ -9,11 +9,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use balance::avoidance::ResponseHistory;
 use balance::reachability::{ServerEvent, ServerState};
+use balance::results::{Outcome, ServerResults};
 use balance::{
-    AdminState, CoarseInstant, ConnectTime, DrainPhase, HealthState, LoadStats, RateWindow,
-    RuntimeOverrides,
+    AdminState, CoarseInstant, ConnectTime, DrainPhase, HealthState, LoadStats, RuntimeOverrides,
 };
 use clients::Ipv6Zone;
 use telemetry::ReasonCode;
@@ -22,7 +21,7 @@ use tokio::sync::Notify;
 
 use crate::server_usage::{ServerUsage, UsageCounts};
 use crate::wait_list::{Queue, WaitList};
-use crate::{FailureStage, LastFailure, RecentOutcomes, ServerLastFailures};
+use crate::{LastFailure, LastProbe, ServerLastFailures};
 
 /// An upstream host and port. Shared by all snapshots in which the server is unchanged, so that its
 /// health, addresses and pooled connections survive reloads.
@@ -48,8 +47,8 @@ pub struct Endpoint {
     pub health: HealthState,
     /// Asks for an active health check before the next regular one.
     pub check_request: Notify,
-    /// How it responds to HTTP requests, if its pool avoids failing servers.
-    pub responses: ResponseHistory,
+    /// What has become of its latest requests.
+    pub results: ServerResults,
     /// Operator overrides. They last as long as the server is configured.
     pub overrides: RuntimeOverrides,
     /// The name under which the server's machine is drained.
@@ -58,8 +57,6 @@ pub struct Endpoint {
     /// The server's load. Tracked only for strategies that need it.
     pub load: LoadStats,
     pub connect_time: ConnectTime,
-    /// Recent requests and errors, for outlier detection.
-    pub(crate) error_rate: RateWindow,
     /// The limit of in-flight requests, or 0 for none. Queued requests use the latest value.
     pub(crate) in_flight_limit: AtomicU32,
     /// Queued requests that are pinned to this server.
@@ -77,7 +74,7 @@ pub struct Endpoint {
     /// TCP and UDP traffic totals, and HTTP failures.
     pub totals: EndpointTotals,
     pub last_failures: ServerLastFailures,
-    pub outcomes: RecentOutcomes,
+    pub last_probe: LastProbe,
     /// Unique in the process; pools are keyed by it.
     pub id: u64,
     /// The resolver, if the host is a hostname.
@@ -138,14 +135,13 @@ impl Endpoint {
             oldest_address: ArcSwapOption::empty(),
             health,
             check_request: Notify::new(),
-            responses: ResponseHistory::default(),
+            results: ServerResults::default(),
             overrides: RuntimeOverrides::default(),
             drained_machine: ArcSwapOption::empty(),
             usage: ServerUsage::default(),
             load: LoadStats::default(),
             uses_client_port: false,
             connect_time: ConnectTime::default(),
-            error_rate: RateWindow::default(),
             primaries: ArcSwapOption::empty(),
             needs_watch: AtomicBool::new(false),
             in_flight_limit: AtomicU32::new(0),
@@ -155,7 +151,7 @@ impl Endpoint {
             watcher_count: LiveGauge::default(),
             totals: EndpointTotals::default(),
             last_failures: ServerLastFailures::default(),
-            outcomes: RecentOutcomes::default(),
+            last_probe: LastProbe::default(),
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             resolver: OnceLock::new(),
             is_address_stale: AtomicBool::new(false),
@@ -289,13 +285,6 @@ impl Endpoint {
         self.overrides.admin_state() == AdminState::Ready && self.overrides.weight() != Some(0)
     }
 
-    /// Returns `true` if the server accepts new clients and is neither unreachable nor ejected.
-    pub fn is_available(&self, now: CoarseInstant) -> bool {
-        self.accepts_new_clients(now)
-            && !self.state(now).is_unreachable()
-            && !self.health.is_ejected(now)
-    }
-
     /// Records a new connection, including its TLS handshake.
     pub fn record_connected(&self, elapsed: Duration) {
         self.connect_time.record(elapsed);
@@ -305,23 +294,29 @@ impl Endpoint {
     /// Records a response.
     #[inline]
     pub fn record_response(&self, now: CoarseInstant) {
-        self.outcomes.record_success();
         self.health.reachability.record(ServerEvent::Responded, now);
     }
 
-    /// Records a request or connection that failed because of the server.
-    pub fn record_failure(
+    /// Records a probe or a TCP connection that could not reach the server.
+    pub fn record_unreachable(&self, time: SystemTime, why: impl FnOnce() -> String) {
+        self.describe_failure(Outcome::Unreachable, time, why);
+        self.results.record_probe(Outcome::Unreachable);
+    }
+
+    /// Stores the text of a failure that is about to be recorded.
+    pub fn describe_failure(
         &self,
-        stage: FailureStage,
+        outcome: Outcome,
         time: SystemTime,
         why: impl FnOnce() -> String,
     ) {
-        // The text must describe the same stage as the outcomes, even within the rate limit.
-        match self.outcomes.export().1 == stage {
+        // The text must describe the same stage as the results, even within the rate limit.
+        let was_unreachable = self.results.last_outcome() == Some(Outcome::Unreachable);
+        match self.results.has_failed_last() && was_unreachable == (outcome == Outcome::Unreachable)
+        {
             true => self.last_failures.record_failure(time, why),
             false => self.last_failures.set_failure(LastFailure { time, reason: why().into() }),
         }
-        self.outcomes.record_failure(stage);
     }
 
     /// Returns the server's port for a client that connected to `client_port`.

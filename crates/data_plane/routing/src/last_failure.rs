@@ -1,7 +1,9 @@
-//! The last failures of a server, for display: why it is down, and how the last request failed.
+//! The last failures of a server, for display: why it is down, how the last request failed, and what
+//! the last probe found.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwapOption;
 
@@ -18,6 +20,13 @@ pub struct ServerLastFailures {
     /// Meaningless while the server is up.
     outage: ArcSwapOption<LastFailure>,
     failure: ArcSwapOption<LastFailure>,
+}
+
+/// The result of a server's last health check or site check.
+#[derive(Default)]
+pub struct LastProbe {
+    passed_at: ArcSwapOption<Instant>,
+    is_check_rejected: AtomicBool,
 }
 
 /// The minimum interval between recorded request failures.
@@ -70,6 +79,27 @@ impl ServerLastFailures {
     /// Returns the last failed request or connection.
     pub fn failure(&self) -> Option<Arc<LastFailure>> {
         self.failure.load_full()
+    }
+}
+
+impl LastProbe {
+    /// Records when a probe passed, or with `None` that it failed.
+    pub fn set_passed_at(&self, time: Option<Instant>) {
+        self.passed_at.store(time.map(Arc::new));
+    }
+
+    /// Returns when the last probe passed, if it did.
+    pub fn passed_at(&self) -> Option<Instant> {
+        self.passed_at.load().as_deref().copied()
+    }
+
+    /// Records whether the server responded to its last health check, and failed it.
+    pub fn set_check_rejected(&self, is_rejected: bool) {
+        self.is_check_rejected.store(is_rejected, Ordering::Relaxed);
+    }
+
+    pub fn is_check_rejected(&self) -> bool {
+        self.is_check_rejected.load(Ordering::Relaxed)
     }
 }
 

@@ -18,7 +18,7 @@
 //! - What a reload has changed for a waiting request: `service/same_steps.rs`; the routers of
 //!   containers that are away: `index/absent_routers.rs`
 //! - The progress of a drain: `server_usage.rs`
-//! - A server's last failures: `last_failure.rs`, `recent_outcomes.rs`
+//! - A server's last failures: `last_failure.rs`; its state: `condition.rs`
 //! - The request and the results of a site check: `site_check.rs`
 //! - Zone-aware balancing: `pool/zones.rs`
 //! - Connection limits and queueing: `pool/queue.rs`,
@@ -30,6 +30,7 @@
 
 pub mod compile;
 mod concurrency_utilization;
+mod condition;
 mod endpoint;
 mod gateway_listener_hostnames;
 mod hash_key;
@@ -40,7 +41,6 @@ mod last_failure;
 pub mod layer4;
 mod pool;
 pub mod punycode;
-mod recent_outcomes;
 mod redis;
 pub mod rule;
 mod server_usage;
@@ -53,6 +53,7 @@ mod testing;
 mod timeouts;
 mod wait_list;
 
+pub use self::condition::{Condition, Demotion, Removal};
 pub use self::endpoint::{Endpoint, HostnameResolver, InFlightGuard};
 pub use self::gateway_listener_hostnames::GatewayListenerHostnames;
 pub use self::hash_key::HashKey;
@@ -63,13 +64,11 @@ pub use self::health_check::{
 pub use self::identity_filter::{ForeignIdentity, IdentityFilter};
 pub use self::index::RouterIndex;
 pub use self::index::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
-pub use self::last_failure::{LastFailure, ServerLastFailures};
+pub use self::last_failure::{LastFailure, LastProbe, ServerLastFailures};
 pub use self::pool::{
-    Ejection, MemberStatus, PassiveHealthCheck, Pick, PickContext, PickPreview, PickReason,
-    QueueError, Reachability, ReportedWait, RetryBudget, ServerPool, SessionRole, TrackRecord,
-    TrialRequest, WaitCheck,
+    MemberStatus, PassiveHealthCheck, Pick, PickContext, PickPreview, PickReason, QueueError,
+    Reachability, ReportedWait, RetryBudget, ServerNotice, ServerPool, SessionRole, TrackRecord,
 };
-pub use self::recent_outcomes::{FailureStage, RecentOutcomes, RequestTrend};
 pub use self::redis::{RedisConnections, RedisSettings};
 pub use self::server_usage::{UsageCounts, UsageGuard, UsageKind};
 pub use self::service::{
@@ -81,4 +80,5 @@ pub use self::shared_counts::{ReplicatedStateHandle, ReplicatedStickTable};
 pub use self::snapshot::{EntryPointRoutes, RelistRequest, RoutingSnapshot};
 pub use self::timeouts::{AttemptTimeouts, RouterTimeouts, TimeoutOverride};
 pub use self::wait_list::{ServingOrder, Ticket, WaitList, Waiter};
+pub use balance::results::{Outcome, RequestTrend};
 pub use config::qualified_names::{provider_of, qualify, split_name};

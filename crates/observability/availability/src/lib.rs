@@ -7,7 +7,6 @@
 //!
 //! - Visitors: `visitor_log.rs` classifies requests, and `visitor_signal.rs` weighs them
 //! - Checks: `check_history.rs`
-//! - One server among its siblings: `server_history.rs`
 //! - Requests without a response: `waits.rs` calls for a check. Where none can help, `silence.rs`
 //!   judges the abandoned ones, and [`VisitorLog::is_hanging`] those that still wait
 //! - Whether anyone misses a site that is gone: `regulars.rs`
@@ -16,7 +15,6 @@
 mod check_history;
 mod regulars;
 mod rule;
-mod server_history;
 mod silence;
 #[cfg(test)]
 mod tests;
@@ -26,8 +24,7 @@ mod waits;
 
 pub use self::check_history::{CheckGrade, CheckHistory};
 pub use self::regulars::{Demand, Regulars};
-pub use self::rule::{CheckSignal, Decision, Signals, decide};
-pub use self::server_history::{ServerHistory, ServerSignals};
+pub use self::rule::{CheckSignal, Decision, Signals, decide, persistence_ms};
 pub use self::visitor_log::{Outcome, Sample, SampledRequest, VisitorLog};
 pub use self::visitor_signal::VisitorSignal;
 pub use self::waits::{Wait, Waits};

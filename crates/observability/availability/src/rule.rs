@@ -163,7 +163,7 @@ impl Decision {
 }
 
 /// Returns how long the failures of visitors must last.
-pub(crate) fn persistence_ms(delay_ms: u64) -> u64 {
+pub fn persistence_ms(delay_ms: u64) -> u64 {
     delay_ms.clamp(PERSISTENCE_MS_MIN, PERSISTENCE_MS_MAX)
 }
 

@@ -3,21 +3,16 @@ use telemetry::visits::VisitRequest;
 use super::CheckGrade::{Broken, ClientError, Success, TimedOut, Unsupported};
 use super::*;
 
-fn is_down(phases: &[(u64, &str)]) -> bool {
-    judge(phases).0
-}
-
 /// Repeats each phase's requests every two seconds, for its number of seconds. Returns whether the
-/// site is down at the end, and whether its second server is failing.
+/// site is down at the end.
 ///
 /// A request is a client, a URL (uppercase for an asset), and a status, or `?` if it is abandoned
 /// after 12 seconds, or `~` if it then succeeds, or `_` if it waits for good. The URL `*` is always
 /// new, and so is `+`, which has another shape. The client `*` is always new too. A request that
 /// begins with `>` goes to the second server.
-fn judge(phases: &[(u64, &str)]) -> (bool, bool) {
+fn is_down(phases: &[(u64, &str)]) -> bool {
     let (mut log, mut waiting) = (VisitorLog::default(), Vec::new());
     let mut decision = Decision::default();
-    let (mut second_server, mut is_server_failing) = (ServerHistory::default(), false);
     let rounds = phases
         .iter()
         .flat_map(|(seconds, requests)| std::iter::repeat_n(requests, *seconds as usize / 2));
@@ -59,20 +54,10 @@ fn judge(phases: &[(u64, &str)]) -> (bool, bool) {
         }
         waiting.iter_mut().for_each(|visit| visit.ended_ms = now_ms);
         let samples = log.samples(&waiting, None);
-        is_server_failing = second_server.judge(&ServerSignals {
-            id: 2,
-            now_ms,
-            delay_ms: 30_000,
-            samples: &samples,
-            failure_bits: 0,
-            last_failure_ms: 0,
-            is_probe_failing: false,
-            has_open_alert: false,
-        });
         decision =
             decide(&decision, Signals { now_ms, delay_ms: 30_000, samples, ..Signals::default() });
     }
-    (decision.failing_since_ms.is_some(), is_server_failing)
+    decision.failing_since_ms.is_some()
 }
 
 const WORKING: (u64, &str) = (20, "1/200 1a200 1b200 1c200");
@@ -196,16 +181,16 @@ fn hung_api_is_an_outage_although_one_caller_repeats_its_urls() {
 }
 
 #[test]
-fn one_hung_server_fails_while_its_site_stays_up() {
+fn site_stays_up_while_one_of_two_servers_hangs() {
     let working = (20, "1a200 2b200 >3a200 >4b200");
     for hung in ["1a200 2b200 >*a? >*b?", "1a200 2b200 >*a_ >*b_"] {
-        assert_eq!(judge(&[working, (90, hung)]), (false, true), "{hung}");
+        assert!(!is_down(&[working, (90, hung)]), "{hung}");
     }
     let recovered = [working, (90, "1a200 2b200 >*a? >*b?"), working];
-    assert_eq!(judge(&recovered), (false, false));
+    assert!(!is_down(&recovered));
     // Its clients abandon a long poll, or wait for one, and it serves pages too.
     for polls in ["1a200 2b200 >*a? >*a? >3b200", "1a200 2b200 >*a_ >*a_ >3b200"] {
-        assert_eq!(judge(&[working, (300, polls)]), (false, false), "{polls}");
+        assert!(!is_down(&[working, (300, polls)]), "{polls}");
     }
 }
 

@@ -11,7 +11,7 @@ use alerting::{AlertKey, Extent, Problem};
 use availability::{Decision, VisitorSignal};
 use balance::AdminState;
 
-use self::servers::{ServerGroup, ServerHistories};
+use self::servers::ServerGroup;
 use crate::code::{Aspect, Code};
 use crate::evaluator::StatusEvaluator;
 use crate::indexed_router::{IndexedRouter, may_share_entry_point};
@@ -23,7 +23,6 @@ use crate::verdict::{State, Verdict};
 /// The state that one evaluation passes to the next.
 #[derive(Default)]
 pub(crate) struct HealthMemory {
-    servers: ServerHistories,
     /// How many servers were left beside each failed instance, by its alert and router.
     sibling_counts: BTreeMap<(AlertKey, String), usize>,
     /// The router whose failure took each site down.

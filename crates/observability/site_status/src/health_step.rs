@@ -112,7 +112,7 @@ fn has_failing_server(state: &ControlPlaneState, now: Moment) -> bool {
     let http = balancers.flat_map(|balancer| &balancer.servers).map(|server| &server.endpoint);
     let tcp = runtime.tcp_services.values().flat_map(|info| info.servers());
     let mut endpoints = http.chain(tcp.map(|server| &server.endpoint));
-    endpoints.any(|it| !it.is_available(now) || it.outcomes.trend() != RequestTrend::NotFailing)
+    endpoints.any(|it| !it.is_available(now) || it.results.trend() != RequestTrend::NotFailing)
 }
 
 /// The steps that follow the last news, so that its end is seen.

@@ -344,7 +344,7 @@ async fn run_connect_probes(servers: Vec<ConnectProbe>) {
 
 fn unreachable_servers(objects: &RuntimeStatus) -> Vec<ConnectProbe> {
     let is_due = |endpoint: &Endpoint| {
-        endpoint.outcomes.trend() == RequestTrend::Unreachable && is_in_rotation(endpoint)
+        endpoint.results.trend() == RequestTrend::Unreachable && is_in_rotation(endpoint)
     };
     let balancers =
         objects.services.values().filter_map(|it| it.compiled.as_ref()?.0.load_balancer());

@@ -25,7 +25,7 @@ fn uses_fallback(failover: &Failover, now: CoarseInstant) -> bool {
         let balancers =
             reachable_balancers(primary).into_iter().filter_map(|it| it.load_balancer());
         let mut servers = balancers.flat_map(|balancer| &balancer.servers);
-        servers.any(|server| server.endpoint.outcomes.trend() != RequestTrend::NotFailing)
+        servers.any(|server| server.endpoint.results.trend() != RequestTrend::NotFailing)
     };
     primary.reachability(now) >= Reachability::Unreachable
         // A 404 is no failure, so its fallback counts as in use all the time.

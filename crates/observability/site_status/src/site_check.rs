@@ -10,7 +10,7 @@ use control::{ConnectProbe, ControlPlaneState};
 use futures_util::future::join_all;
 use routing::RouteTarget;
 use routing::site_check::{CheckHandler, SiteCheck, SiteCheckReport, SiteCheckRunner};
-use routing::{FailureStage, RequestTrend};
+use routing::{Outcome, RequestTrend};
 use tokio::sync::OnceCell;
 use util::url::{UrlParts, split_host_port};
 
@@ -363,24 +363,25 @@ impl<'a> SiteChecker<'a> {
             let CheckHandler::Server { server, has_health_check, .. } = &outcome.handler else {
                 continue;
             };
-            let outcomes = &server.endpoint.outcomes;
+            let results = &server.endpoint.results;
             let has_passed = judge_outcome(self.state, target, outcome).state != State::Error;
             if !has_health_check {
-                outcomes.set_probe_passed_at(has_passed.then(|| (self.clock)().instant));
+                server
+                    .endpoint
+                    .last_probe
+                    .set_passed_at(has_passed.then(|| (self.clock)().instant));
             }
             match &outcome.result {
                 Err(error) if is_unreachable(error) => {
-                    server.endpoint.record_failure(
-                        FailureStage::Connect,
-                        (self.clock)().wall,
-                        || error.message(),
-                    );
+                    server.endpoint.record_unreachable((self.clock)().wall, || error.message());
                 }
-                Ok(_) if outcomes.trend() == RequestTrend::Unreachable => outcomes.clear_failures(),
+                Ok(_) if results.trend() == RequestTrend::Unreachable => {
+                    results.record_probe(Outcome::Cleared)
+                }
                 _ if has_passed && self.trigger == CheckTrigger::Operator => {
-                    outcomes.clear_failures()
+                    results.record_probe(Outcome::Cleared)
                 }
-                _ if has_passed => outcomes.record_success(),
+                _ if has_passed => results.record_probe(Outcome::Passed),
                 _ => {}
             }
         }

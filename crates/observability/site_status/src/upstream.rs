@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
+use balance::results::{FailureCause, Standing};
 use balance::{AdminState, CoarseInstant};
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::FileServer;
@@ -14,7 +15,8 @@ use config::redacted_url;
 use control::{ConnectProbe, ControlPlaneState};
 use routing::compile::Layer4ObjectInfo;
 use routing::{
-    Endpoint, LoadBalancer, Reachability, RequestTrend, Server, ServerPool, Service, ServiceKind,
+    Condition, Demotion, Endpoint, LoadBalancer, Reachability, Removal, RequestTrend, Server,
+    ServerPool, Service, ServiceKind,
 };
 
 use crate::change_log::ChangeLog;
@@ -54,21 +56,31 @@ impl<'a> ServerSubject<'a> {
 
     pub fn verdict(self, now: Instant) -> Verdict {
         let unchecked = |code, cause: &'static str| Verdict::new(State::Unchecked, code, cause);
-        if self.endpoint.overrides.admin_state() != AdminState::Ready {
-            return unchecked(
-                Code::UpstreamDrained,
-                "An operator took the server out of rotation.",
-            );
-        }
-        if let Some(problem) = self
-            .health_problem(now)
-            .or_else(|| self.avoidance_problem(now))
-            .or_else(|| self.request_problem())
-        {
+        let condition = self.endpoint.condition(CoarseInstant::from_instant(now));
+        let problem = match condition {
+            Condition::Out(Removal::Operator) => {
+                let cause = "An operator took the server out of rotation.";
+                return unchecked(Code::UpstreamDrained, cause);
+            }
+            _ if let Some(problem) = self.dns_problem() => Some(problem),
+            Condition::Out(Removal::Down) => Some(self.outage()),
+            Condition::LastResort(Demotion::Ejected) => {
+                let cause = format!("`{}` is ejected for its error rate.", redacted_url(self.name));
+                let verdict = Verdict::new(State::Error, Code::UpstreamEjected, cause);
+                Some(verdict.with_fix("Check the application's log."))
+            }
+            _ if self.endpoint.results.trend() == RequestTrend::Unreachable => {
+                self.request_problem()
+            }
+            Condition::LastResort(_) | Condition::InUse => {
+                self.lasting_problem(condition).or_else(|| self.request_problem())
+            }
+        };
+        if let Some(problem) = problem {
             return problem;
         }
         let verified = |cause: &'static str| Verdict::new(State::Ok, Code::UpstreamVerified, cause);
-        match (self.endpoint.outcomes.probe_passed_at(), self.has_health_check) {
+        match (self.endpoint.last_probe.passed_at(), self.has_health_check) {
             (Some(_), true) => verified("The upstream passes its health check."),
             (Some(time), false) if now.saturating_duration_since(time) < CHECK_RESULT_TTL => {
                 verified("The upstream responded to a check within the last minute.")
@@ -87,44 +99,46 @@ impl<'a> ServerSubject<'a> {
         }
     }
 
-    fn health_problem(self, now: Instant) -> Option<Verdict> {
-        let endpoint = self.endpoint;
+    fn dns_problem(self) -> Option<Verdict> {
         // The control plane keeps resolving these, so the status needs no request.
-        if let Some(host) = endpoint.hostname().filter(|_| endpoint.addresses.load().is_empty()) {
-            let cause = format!("The upstream hostname `{host}` does not resolve.");
-            let fix = "Correct the hostname, create its DNS record, or start its container.";
-            return Some(Verdict::new(State::Error, Code::UpstreamUnresolved, cause).with_fix(fix));
-        }
-        let now = CoarseInstant::from_instant(now);
-        if endpoint.health.is_up(now) {
-            return endpoint.health.is_ejected(now).then(|| {
-                let cause = format!("`{}` is ejected for its error rate.", redacted_url(self.name));
-                Verdict::new(State::Error, Code::UpstreamEjected, cause)
-                    .with_fix("Check the application's log.")
-            });
-        }
-        let outage = endpoint.last_failures.outage();
+        let host =
+            self.endpoint.hostname().filter(|_| self.endpoint.addresses.load().is_empty())?;
+        let cause = format!("The upstream hostname `{host}` does not resolve.");
+        let fix = "Correct the hostname, create its DNS record, or start its container.";
+        Some(Verdict::new(State::Error, Code::UpstreamUnresolved, cause).with_fix(fix))
+    }
+
+    fn outage(self) -> Verdict {
+        let outage = self.endpoint.last_failures.outage();
         let why = outage.as_ref().map_or("health check failed", |outage| &outage.reason);
         let cause = format!("`{}` is down: {why}.", redacted_url(self.name));
         let verdict = Verdict::new(State::Error, Code::UpstreamDown, cause)
             .with_fix("Check that the application is running and passes its health check.");
-        Some(match outage {
+        match outage {
             Some(outage) => verdict.with_time(outage.time),
             None => verdict,
-        })
+        }
     }
 
-    /// An avoided server gets too few requests for their failures to show that it is broken.
-    pub(crate) fn avoidance_problem(self, now: Instant) -> Option<Verdict> {
-        let avoidance = self.endpoint.responses.avoidance(CoarseInstant::from_instant(now));
-        let why = avoidance.filter(|it| it.is_lasting)?.cause.as_str();
-        let cause = format!("`{}` is avoided: {why}.", redacted_url(self.name));
+    /// Describes a server that has kept doing worse than its siblings.
+    pub(crate) fn lasting_problem(self, condition: Condition) -> Option<Verdict> {
+        let Standing::Failing { cause, .. } = self.endpoint.results.standing() else { return None };
+        let (name, is_avoided) =
+            (redacted_url(self.name), condition == Condition::LastResort(Demotion::Avoided));
+        let failure = self.endpoint.last_failures.failure();
+        let cause = match failure.filter(|_| self.endpoint.results.failure_bits() != 0) {
+            _ if is_avoided => format!("`{name}` is avoided: {}.", cause.as_str()),
+            Some(failure) if cause == FailureCause::Errors => {
+                format!("`{name}` fails requests that other servers handle: {}.", failure.reason)
+            }
+            _ => format!("`{name}` is failing: {}.", cause.as_str()),
+        };
         let verdict = Verdict::new(State::Warning, Code::UpstreamFailing, cause);
         Some(verdict.with_fix("Check the application's log, or drain the server."))
     }
 
     fn request_problem(self) -> Option<Verdict> {
-        let trend = self.endpoint.outcomes.trend();
+        let trend = self.endpoint.results.trend();
         let (state, what): (_, String) = match trend {
             RequestTrend::NotFailing => return None,
             RequestTrend::Unreachable => (State::Error, "is unreachable".into()),
@@ -437,7 +451,7 @@ pub(crate) const CHECKED_SERVERS_MAX: usize = 32;
 #[cfg(test)]
 mod tests {
     use balance::HealthState;
-    use routing::FailureStage;
+    use routing::Outcome;
 
     use super::*;
 
@@ -454,19 +468,19 @@ mod tests {
     #[test]
     fn upstream_error_persists_until_a_success() {
         let endpoint = endpoint();
-        endpoint.record_failure(FailureStage::Connect, SystemTime::UNIX_EPOCH, || "refused".into());
+        endpoint.record_unreachable(SystemTime::UNIX_EPOCH, || "refused".into());
         let verdict = verdict_after(24 * 60, &endpoint);
         assert_eq!(verdict.state, State::Error);
         assert!(verdict.cause.ends_with("is unreachable: refused."), "{verdict:?}");
         assert!(!verdict.cause.contains("secret"), "{verdict:?}");
-        endpoint.outcomes.record_success();
+        endpoint.results.record_probe(Outcome::Passed);
         assert_eq!(verdict_after(0, &endpoint).state, State::Unchecked);
     }
 
     #[test]
     fn upstream_status_returns_to_unchecked_when_passed_probe_expires() {
         let endpoint = endpoint();
-        endpoint.outcomes.set_probe_passed_at(Some(Instant::now()));
+        endpoint.last_probe.set_passed_at(Some(Instant::now()));
         assert_eq!(verdict_after(0, &endpoint).state, State::Ok);
         assert_eq!(verdict_after(2, &endpoint).state, State::Unchecked);
     }

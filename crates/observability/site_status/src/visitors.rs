@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
-use availability::{Decision, Outcome, Sample, SampledRequest, Signals, VisitorLog, Wait, Waits};
+use availability::{Decision, Outcome, SampledRequest, Signals, VisitorLog, Wait, Waits};
 use control::ControlPlaneState;
 use telemetry::visits::{Visit, VisitFeed, VisitResult, VisitSubject};
 use tokio::sync::Notify;
@@ -167,12 +167,6 @@ impl Visitors {
                 }
             }
         }
-    }
-
-    pub(crate) fn samples(&self, subject: &VisitSubject, now: Instant) -> Vec<Sample> {
-        let table = lock(&self.table);
-        let Some(state) = table.subjects.get(subject) else { return Vec::new() };
-        state.log.samples(&self.waiting(&state.in_flight, now), None)
     }
 
     /// Returns the recent waits of the routers that have any.

@@ -61,5 +61,5 @@ fn is_ejected(endpoint: &Endpoint, now: CoarseInstant) -> bool {
 }
 
 fn is_avoided(endpoint: &Endpoint, now: CoarseInstant) -> bool {
-    endpoint.responses.is_avoided(now)
+    endpoint.results.is_avoided(now)
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use balance::{CoarseInstant, FailureWindow, HealthSnapshot, HealthStatus};
-use routing::{Endpoint, FailureStage, LastFailure};
+use balance::{CoarseInstant, HealthSnapshot, HealthStatus};
+use routing::{Endpoint, LastFailure, PassiveHealthCheck, RequestTrend};
 use serde::{Deserialize, Serialize};
 
 use super::millis;
@@ -46,9 +46,8 @@ pub(super) struct ServerHealth {
 
 pub(super) fn export(pools: &[PoolView<'_>], now: CoarseInstant) -> HealthSection {
     let export_pool = |pool: &PoolView<'_>| {
-        let servers = pool.servers.iter().enumerate().map(|(index, (name, endpoint))| {
-            ((*name).to_owned(), ServerHealth::new(endpoint, failure_window(pool, index), now))
-        });
+        let servers = pool.servers.iter();
+        let servers = servers.map(|(name, it)| ((*name).to_owned(), ServerHealth::new(it, now)));
         (pool.name.clone(), servers.collect())
     };
     pools.iter().map(export_pool).collect()
@@ -57,19 +56,15 @@ pub(super) fn export(pools: &[PoolView<'_>], now: CoarseInstant) -> HealthSectio
 pub(super) fn import(section: &HealthSection, pools: &[PoolView<'_>], now: CoarseInstant) {
     for pool in pools {
         let Some(servers) = section.get(&pool.name) else { continue };
-        for (index, (name, endpoint)) in pool.servers.iter().enumerate() {
+        for (name, endpoint) in &pool.servers {
             let Some(server) = servers.get(*name) else { continue };
-            server.restore_failures(endpoint);
+            server.restore_failures(endpoint, now);
             if let Some(limit) = pool.balancer.ejection_time().filter(|_| server.ejected_for > 0) {
                 let remaining = Duration::from_millis(server.ejected_for).min(limit);
                 endpoint.health.eject_until(now.saturating_add(remaining));
             }
             let Some(snapshot) = server.snapshot(pool, endpoint) else { continue };
             endpoint.health.restore(&snapshot, now);
-            if let Some(window) = failure_window(pool, index) {
-                let ages = server.failures.iter();
-                ages.for_each(|age| window.restore(Duration::from_millis(*age), now));
-            }
             if let Some(outage) = server.outage.as_ref().and_then(import_failure) {
                 endpoint.last_failures.restore_outage(outage);
             } else if endpoint.health.is_up(now) {
@@ -88,19 +83,16 @@ fn import_failure((cause, age): &(String, u64)) -> Option<LastFailure> {
     Some(LastFailure { time, reason: cause.as_str().into() })
 }
 
-fn failure_window<'a>(pool: &PoolView<'a>, index: usize) -> Option<&'a FailureWindow> {
-    pool.passive_check?.failure_windows.get(index).map(|window| &**window)
-}
-
 impl ServerHealth {
-    fn new(endpoint: &Endpoint, window: Option<&FailureWindow>, now: CoarseInstant) -> Self {
+    fn new(endpoint: &Endpoint, now: CoarseInstant) -> Self {
         let snapshot = endpoint.health.snapshot(now);
         let (is_down, down_for, uptime) = match snapshot.status {
             HealthStatus::Up { uptime } => (false, None, uptime),
             HealthStatus::Down { remaining } => (true, remaining, None),
         };
         let outage = endpoint.last_failures.outage().filter(|_| is_down);
-        let (failed_requests, stage) = endpoint.outcomes.export();
+        let failures =
+            endpoint.results.threshold_failure_ages(PassiveHealthCheck::THRESHOLD_MAX, now);
         Self {
             is_down,
             down_for: down_for.map(millis),
@@ -110,20 +102,20 @@ impl ServerHealth {
             ejected_for: millis(endpoint.health.ejection_deadline().duration_since(now)),
             checked_ago: snapshot.last_check_age.map(millis),
             check_streak: snapshot.check_streak,
-            failures: window.into_iter().flat_map(|it| it.failure_ages(now)).map(millis).collect(),
+            failures: failures.into_iter().rev().map(millis).collect(),
             outage: outage.as_deref().map(export_failure),
-            failed_requests,
-            is_connect_failure: stage == FailureStage::Connect,
+            failed_requests: endpoint.results.failure_bits(),
+            is_connect_failure: endpoint.results.trend() == RequestTrend::Unreachable,
             last_failure: endpoint.last_failures.failure().as_deref().map(export_failure),
         }
     }
 
-    fn restore_failures(&self, endpoint: &Endpoint) {
-        let Some(failure) = self.last_failure.as_ref().and_then(import_failure) else { return };
-        let stage =
-            if self.is_connect_failure { FailureStage::Connect } else { FailureStage::Response };
-        endpoint.last_failures.set_failure(failure);
-        endpoint.outcomes.restore(self.failed_requests, stage);
+    fn restore_failures(&self, endpoint: &Endpoint, now: CoarseInstant) {
+        if let Some(failure) = self.last_failure.as_ref().and_then(import_failure) {
+            endpoint.last_failures.set_failure(failure);
+        }
+        let ages = Vec::from_iter(self.failures.iter().rev().copied().map(Duration::from_millis));
+        endpoint.results.restore(self.failed_requests, &ages, self.is_connect_failure, now);
     }
 
     /// Returns the state under the pool's current checks, or `None` for an outage that none of them

@@ -145,7 +145,7 @@ impl ListedServer<'_> {
     pub(super) fn is_standby(&self) -> bool {
         let check = self.pool.and_then(|pool| pool.health_checks().get(&self.endpoint));
         check.is_some_and(|it| it.settings.allow_standby)
-            && self.endpoint.outcomes.is_check_rejected()
+            && self.endpoint.last_probe.is_check_rejected()
     }
 
     fn addresses(&self) -> Vec<IpAddr> {

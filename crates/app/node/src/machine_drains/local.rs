@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use balance::{AdminState, CoarseInstant, DrainPhase};
 use config::redacted_url;
 use control::ConnectProbe;
-use routing::Endpoint;
 use routing::compile::RuntimeStatus;
+use routing::{Endpoint, Outcome};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use util::CompactSort;
@@ -145,7 +145,7 @@ impl LocalDrains {
                     let run = async move {
                         match probe.recheck().await {
                             true if is_standby => _ = lock(&connected).insert(endpoint.id),
-                            true => endpoint.outcomes.set_probe_passed_at(Some(Instant::now())),
+                            true => endpoint.last_probe.set_passed_at(Some(Instant::now())),
                             false => _ = lock(&refused).insert(endpoint.id),
                         }
                     };
@@ -288,7 +288,7 @@ fn set_drain(endpoint: &Endpoint, drain: Option<&ActiveDrain>) {
             return;
         }
         // Failures at the deadline say nothing about the rebooted server.
-        endpoint.outcomes.clear_failures();
+        endpoint.results.record_probe(Outcome::Cleared);
         endpoint.health.reachability.reset();
     }
     endpoint.overrides.set_drain_phase(drain.map(|drain| drain.phase));
@@ -305,7 +305,7 @@ fn check_failure(endpoint: &Endpoint, drain: &ActiveDrain, now: CoarseInstant) -
 }
 
 fn has_passed_since(endpoint: &Endpoint, time: Instant) -> bool {
-    endpoint.outcomes.probe_passed_at().is_some_and(|passed_at| passed_at > time)
+    endpoint.last_probe.passed_at().is_some_and(|passed_at| passed_at > time)
 }
 
 /// A worker that picked a server just before a change has this long to count its request.

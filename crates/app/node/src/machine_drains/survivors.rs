@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
 use routing::compile::RuntimeStatus;
-use routing::{Endpoint, RequestTrend, ServerPool, Service, qualify};
+use routing::{Condition, Endpoint, RequestTrend, ServerPool, Service, qualify};
 
 use super::inventory::ListedServer;
 
@@ -46,17 +46,18 @@ impl Survivors {
         };
         let now = CoarseInstant::from_instant(Instant::now());
         // An avoided server gets too few requests for a long run of failures.
-        let available = pool.available_endpoints(now).filter(|it| !it.responses.is_avoided(now));
+        let available =
+            pool.available_endpoints(now).filter(|it| it.condition(now) == Condition::InUse);
         let (going, staying): (Vec<_>, Vec<_>) = available.partition(|it| leaving.contains(&it.id));
         // Nothing evaluates sites without the API or alerts. A URL that fails everywhere is no cause.
         let keeps_failing = |it: &&Endpoint| {
             let age = it.last_failures.failure().and_then(|failure| failure.time.elapsed().ok());
-            matches!(it.outcomes.trend(), RequestTrend::Failing(UNFIT_SURVIVOR_FAILURES_MIN..))
+            matches!(it.results.trend(), RequestTrend::Failing(UNFIT_SURVIVOR_FAILURES_MIN..))
                 && age.is_none_or(|age| age < FAILURE_TTL)
         };
         let is_worse = |it| {
             keeps_failing(it)
-                && going.iter().any(|it| it.outcomes.trend() == RequestTrend::NotFailing)
+                && going.iter().any(|it| it.results.trend() == RequestTrend::NotFailing)
         };
         staying.iter().any(|it| !is_down(&it.id) && !self.failing.contains(&it.id) && !is_worse(it))
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use balance::{AdminState, CoarseInstant, RiseFallCounter};
+use routing::Outcome;
 use tokio::time::{Instant, sleep_until};
 
 use super::limiter::ProbeLimiter;
@@ -82,7 +83,7 @@ impl Checker {
             }
             Some(result) => {
                 let is_rejected = result.as_ref().is_err_and(|failure| failure.has_response);
-                self.target.endpoint().outcomes.set_check_rejected(is_rejected);
+                self.target.endpoint().last_probe.set_check_rejected(is_rejected);
                 self.update_health(result.map_err(|failure| failure.message));
             }
         }
@@ -102,13 +103,13 @@ impl Checker {
             RiseFallCounter::new(settings.rise, fall).with_streak(health.check_streak());
         let changes = counter.record_result(result.is_ok(), is_up);
         health.set_check_streak(counter.streak());
-        endpoint.outcomes.set_probe_passed_at(result.is_ok().then(std::time::Instant::now));
+        endpoint.last_probe.set_passed_at(result.is_ok().then(std::time::Instant::now));
         if result.is_ok() {
             health.mark_verified();
         }
         match result {
             Ok(()) if changes => {
-                endpoint.outcomes.clear_failures();
+                endpoint.results.record_probe(Outcome::Cleared);
                 health.reachability.reset();
                 health.mark_up(now());
                 last_failures.clear_outage();

@@ -143,7 +143,7 @@ impl HealthCheckTasks {
         mut schedule: ProbeSchedule,
         limiter: ProbeLimiter,
     ) -> CheckTask {
-        let Endpoint { health, outcomes, .. } = target.endpoint();
+        let Endpoint { health, last_probe, .. } = target.endpoint();
         // A server that gets its first check while in service is as unknown as a new one.
         if health.last_check_age(now()).is_none() {
             health.set_unverified();
@@ -153,7 +153,7 @@ impl HealthCheckTasks {
         }
         health.record_check_start(now());
         health.set_check_streak(0);
-        outcomes.set_probe_passed_at(None);
+        last_probe.set_passed_at(None);
         let is_retired = Arc::new(AtomicBool::new(false));
         let checker = Checker {
             service: Arc::clone(service),

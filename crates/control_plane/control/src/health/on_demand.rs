@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use io_timeout::timeout_at;
-use routing::{Endpoint, FailureStage, LoadBalancer, RequestTrend, Server, layer4};
+use routing::{Endpoint, LoadBalancer, Outcome, RequestTrend, Server, layer4};
 use tokio::time::Instant;
 
 use super::connector::{ProbeConnector, connect_tcp};
@@ -37,8 +37,8 @@ impl ConnectProbe {
     /// Returns `true` if the server accepts connections, and then no longer shows it as unreachable.
     pub async fn recheck(self) -> bool {
         let is_connected = self.run(Instant::now() + TIMEOUT).await.is_ok();
-        if is_connected && self.endpoint.outcomes.trend() == RequestTrend::Unreachable {
-            self.endpoint.outcomes.clear_failures();
+        if is_connected && self.endpoint.results.trend() == RequestTrend::Unreachable {
+            self.endpoint.results.record_probe(Outcome::Cleared);
         }
         is_connected
     }
@@ -47,7 +47,7 @@ impl ConnectProbe {
     pub async fn check(self) {
         let attempt = self.run(Instant::now() + TIMEOUT);
         if let Some(Err(why)) = clients::unless_local_shortage(attempt).await {
-            self.endpoint.record_failure(FailureStage::Connect, SystemTime::now(), || why);
+            self.endpoint.record_unreachable(SystemTime::now(), || why);
         }
     }
 

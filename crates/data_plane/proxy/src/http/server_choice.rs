@@ -7,12 +7,11 @@ use std::time::Instant;
 
 use ::exchange::{Exchange, ProxyError, Request, Response};
 use balance::CoarseInstant;
-use routing::{
-    InFlightGuard, LoadBalancer, Pick, PickContext, QueueError, Service, SessionRole, TrialRequest,
-};
+use routing::{InFlightGuard, LoadBalancer, Pick, PickContext, QueueError, Service, SessionRole};
 
 use crate::http::exchange_loop::ExchangeDriver;
 use crate::upstream::attempt::Reroute;
+use crate::upstream::balancer_feedback::effective_status_of;
 use crate::upstream::concurrency_queue::queue_failure;
 use crate::upstream::ntlm_pinning;
 
@@ -66,13 +65,8 @@ impl<'s> ExchangeDriver<'s> {
                 balancer.pool.pick_substitute(context, failed)
             };
         }
-        let trial = match failed {
-            [] if self.attempts.may_duplicate() => TrialRequest::Safe,
-            [] => TrialRequest::Write,
-            _ => TrialRequest::Unsuitable,
-        };
         ntlm_pinning::pinned_server(self.downstream.connection, &balancer.pool, context.now)
-            .or_else(|| balancer.pool.pick_with_trial(context, failed, trial))
+            .or_else(|| balancer.pool.pick_with_trial(context, failed, failed.is_empty()))
     }
 
     /// Acquires a slot on a server with `maxConnections`, and queues if there is none. Also returns
@@ -125,12 +119,12 @@ impl<'s> ExchangeDriver<'s> {
         request: &Request,
         result: &Result<Response, ProxyError>,
     ) {
-        let is_served = result.as_ref().is_ok_and(|response| !response.status.is_server_error());
+        let is_served = result.as_ref().is_ok_and(|response| effective_status_of(response) < 500);
         let holder =
             balancer.servers.iter().find(|it| Some(it.endpoint.id) == self.session_server_id);
         let holder = holder.map(|server| &server.endpoint);
         // The client's own server fails one request after another, and this one does not.
-        let replaces_holder = holder.is_some_and(|it| it.outcomes.is_failing_repeatedly());
+        let replaces_holder = holder.is_some_and(|it| it.results.is_failing_repeatedly());
         if is_served && (role == SessionRole::Trial || replaces_holder) {
             self.bind_client(balancer, index, request);
         }

@@ -204,7 +204,7 @@ impl<'s> ExchangeDriver<'s> {
         current_work::with(|work| work.server_id.set(self.last_server_id));
         match pick.session {
             SessionRole::Holder => self.session_server_id = self.last_server_id,
-            SessionRole::Trial => server.endpoint.responses.record_trial(worker.clock.coarse_now()),
+            SessionRole::Trial => server.endpoint.results.record_trial(worker.clock.coarse_now()),
             SessionRole::None | SessionRole::Substitute => {}
         }
         // A response that is still streaming afterwards has its own guard.
@@ -229,10 +229,10 @@ impl<'s> ExchangeDriver<'s> {
             is_pinned: pick.is_pinned,
             connections: client_pool.as_ref().unwrap_or(&worker.connection_pool),
             history: &self.attempts,
-            progress: AttemptProgress::new(&balancer.pool),
+            progress: AttemptProgress::judged(),
         };
         let tracker =
-            balancer.pool.needs_feedback().then(|| RequestTracker::begin(&attempt, in_flight));
+            balancer.pool.needs_load().then(|| RequestTracker::begin(&attempt, in_flight));
         let has_prefix = balancer.pool.has_prefix_cookie();
         if has_prefix {
             balancer.strip_cookie_prefix(&mut request.headers);
@@ -243,7 +243,7 @@ impl<'s> ExchangeDriver<'s> {
         } else {
             forward(&attempt, request).await
         };
-        if balancer_feedback::record_result(&attempt, request, &result)
+        if balancer_feedback::record_result(&attempt, request, &mut result)
             && !balancer.pool.track_record().is_answering()
         {
             worker.workers.outages.record_answer(&service.name, &balancer.pool, &server.endpoint);

@@ -11,8 +11,7 @@ use bytes::BytesMut;
 use exchange::ProxyError;
 use routing::layer4::{Layer4Client, Layer4LoadBalancer, PickedServer};
 use routing::{
-    Endpoint, FailureStage, InFlightGuard, QueueError, Reachability, ServerPool, UsageGuard,
-    UsageKind,
+    Endpoint, InFlightGuard, Outcome, QueueError, Reachability, ServerPool, UsageGuard, UsageKind,
 };
 use telemetry::ReasonCode;
 use telemetry::metrics::GaugeGuard;
@@ -294,7 +293,7 @@ impl ServerSelector<'_, '_> {
     fn record_success(&self, picked: &PickedServer) {
         let (endpoint, now) = (&picked.server().endpoint, self.worker.clock.coarse_now());
         endpoint.totals.connections.fetch_add(1, Ordering::Relaxed);
-        endpoint.outcomes.record_success();
+        endpoint.results.record_probe(Outcome::Passed);
         // A race or a limit may have led to another server than the stick table has.
         if self.dialed.len() > 1 || picked.balancer.pool.has_limits() {
             picked.balancer.with_context(&self.client, now, |pool, context| {
@@ -317,9 +316,7 @@ impl ServerSelector<'_, '_> {
         }
         endpoint.totals.failures.fetch_add(1, Ordering::Relaxed);
         endpoint.back_off(clock.coarse_now(), failure.reason);
-        endpoint.record_failure(FailureStage::Connect, clock.to_wall_time(clock.now()), || {
-            failure.message()
-        });
+        endpoint.record_unreachable(clock.to_wall_time(clock.now()), || failure.message());
         if self.has_peers() && recovery_probes::detects(failure.reason) {
             start_probes(&picked.balancer, picked.pick.index);
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use balance::reachability::ServerState;
 use balance::{CoarseInstant, DrainPhase};
 use exchange::{CgiScript, ProxyError};
-use routing::{Endpoint, LoadBalancer, Reachability, ReportedWait, Server, ServerPool, Service};
+use routing::{Endpoint, LoadBalancer, Reachability, ReportedWait, Server, Service};
 use telemetry::ReasonCode;
 
 use crate::http::request_origin::Downstream;
@@ -36,7 +36,7 @@ pub(crate) struct Attempt<'a> {
 /// What the wait for a response head has found out.
 #[derive(Default)]
 pub(crate) struct AttemptProgress {
-    /// Whether the attempt counts toward avoiding its server. A site check does not.
+    /// Whether the attempt is recorded in its server's results. A site check does not.
     pub(crate) is_judged: bool,
     pub(crate) wait: Cell<ReportedWait>,
     pub(super) close: Cell<CloseEvidence>,
@@ -48,8 +48,8 @@ pub(crate) struct AttemptProgress {
 
 impl AttemptProgress {
     #[inline]
-    pub(crate) fn new(pool: &ServerPool) -> Self {
-        Self { is_judged: pool.needs_response_events(), ..Self::default() }
+    pub(crate) fn judged() -> Self {
+        Self { is_judged: true, ..Self::default() }
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use crate::net::{ConnectMode, DialedStream, KeepAliveGuard, KeepAlivePace, SharedSocket};
 use crate::upstream::application_probe::{self, ProbeFailure};
-use crate::upstream::balancer_feedback::record_outcome;
+use crate::upstream::balancer_feedback::record_failed_probe;
 use crate::upstream::connect::{connect_with_timeout, handshake_tls};
 use crate::worker::Worker;
 use crate::worker_pool::WorkerPool;
@@ -240,7 +240,7 @@ impl Prober {
             && endpoint.health.is_up(now())
             && pool.reachability(now()) == Reachability::Reachable
         {
-            record_outcome(&pool, self.index, false, now());
+            record_failed_probe(&pool, self.index, now());
             self.has_marked_down.set(!endpoint.health.is_up(now()));
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use balance::{FailureWindow, RateWindow, StickTable};
+use balance::{RateWindow, StickTable};
 use config::dynamic::{OutlierDetection, PassiveServerHealthCheck, StickyCookie, StickySourceIp};
 use config::keyword_enums::BalancerStrategy;
 use foldhash::HashMap;
@@ -81,7 +81,6 @@ pub(super) fn build(
     let find_old =
         |member: &MemberSettings| previous.zip(old_indexes.get(&member.endpoint.id).copied());
     let avoids_failing_servers = avoids_failing_servers(&settings, &members);
-    let is_sticky = settings.cookie.is_some() || settings.stick_table.is_some();
     let tiers = assign_tiers(&members, settings.uses_all_backups);
     let primaries = settings.closes_on_failback.then(|| {
         let primaries =
@@ -110,23 +109,14 @@ pub(super) fn build(
             endpoint.health.end_ejection();
         }
         if !avoids_failing_servers && previous.is_some_and(|it| it.policy.avoids_failing_servers) {
-            endpoint.responses.reset();
+            endpoint.results.end_avoidance();
         }
     }
-    let passive_check = settings.passive_check.map(|check| {
-        let failures = |member| {
-            let new = FailureWindow::new(check.max_failed_attempts);
-            let old = find_old(member)
-                .and_then(|(old, index)| old.passive_check()?.failure_windows.get(index));
-            old.filter(|old| old.threshold() == new.threshold())
-                .map_or_else(|| Arc::new(new), Arc::clone)
-        };
-        PassiveHealthCheck {
-            window: check.failure_window.as_std(),
-            has_active_check: members.iter().all(|member| member.check.is_some()),
-            statuses: check.status.as_ref().and_then(|it| exchange::StatusRanges::parse(it).ok()),
-            failure_windows: members.iter().map(failures).collect(),
-        }
+    let passive_check = settings.passive_check.map(|check| PassiveHealthCheck {
+        window: check.failure_window.as_std(),
+        threshold: (check.max_failed_attempts as usize).clamp(1, PassiveHealthCheck::THRESHOLD_MAX),
+        has_active_check: members.iter().all(|member| member.check.is_some()),
+        statuses: check.status.as_ref().and_then(|it| exchange::StatusRanges::parse(it).ok()),
     });
     let old = previous.map(|pool| &pool.policy);
     let preferred_zone = preferred_zone(node_zone, &settings, &members);
@@ -152,7 +142,6 @@ pub(super) fn build(
         queue_length_max: settings.queue_length_max as usize,
         connect_retries: settings.connect_retries,
         avoids_failing_servers,
-        needs_response_events: avoids_failing_servers || is_sticky && members.len() > 1,
         hold_timeout: settings.hold_timeout,
         track_record: old.map_or_else(Arc::default, |old| Arc::clone(&old.track_record)),
         health_checks: PoolHealthChecks::new(

@@ -1,4 +1,4 @@
-//! Compares a server with its peers, the other working servers of its tier. `balance::avoidance`
+//! Compares a server with its peers, the other working servers of its tier. `balance::results`
 //! decides whether it is avoided.
 
 #[cfg(test)]
@@ -7,12 +7,15 @@ mod simulation;
 use std::time::Duration;
 
 use balance::CoarseInstant;
-use balance::avoidance::{EpisodeNotice, PeerSummary, ResponseEvent, SessionId};
+use balance::results::{
+    ClientId, EpisodeNotice, Outcome, PeerSummary, RequestEvent, RequestResult, ServerResults,
+    SessionId,
+};
 use header_list::HeaderList;
 use http::header::{COOKIE, HeaderValue};
 
-use super::ServerPool;
 use super::selection::Candidates;
+use super::{ServerNotice, ServerPool};
 use crate::Endpoint;
 
 /// The peers that one comparison reads, so that its cost does not grow with the pool.
@@ -22,56 +25,52 @@ const COMPARED_PEERS_MAX: usize = 8;
 #[derive(Clone, Copy, Default)]
 pub struct ReportedWait {
     /// Set only once the request has proved slow.
-    pub sent_at: Option<CoarseInstant>,
-    pub is_late: bool,
-}
-
-/// The result of [`ServerPool::check_wait`].
-pub struct WaitCheck {
-    pub notice: Option<EpisodeNotice>,
-    /// The time until the next check, if one is needed.
-    pub interval: Option<Duration>,
+    sent_at: Option<CoarseInstant>,
+    /// Whether the server's results know of the wait. They must then learn how it ends.
+    pub is_reported: bool,
+    is_late: bool,
 }
 
 impl ReportedWait {
     /// When a request that has no response yet must first call [`ServerPool::check_wait`].
     pub const FIRST_CHECK: Duration = Duration::from_millis(100);
 
-    /// Returns the event for a successful response.
-    #[inline]
-    pub fn served(self, now: CoarseInstant) -> ResponseEvent {
-        let sent_at = self.sent_at.unwrap_or_else(|| now.saturating_sub(Self::FIRST_CHECK));
-        ResponseEvent::Served { sent_at, is_late: self.is_late }
+    /// Returns the event that ends the wait.
+    pub fn end(self, result: RequestResult, now: CoarseInstant) -> RequestEvent {
+        let waited = self.sent_at.map_or(Self::FIRST_CHECK, |sent_at| now.duration_since(sent_at));
+        RequestEvent::Result(RequestResult { was_late: self.is_late, ..result }, waited)
     }
 }
 
 impl ServerPool {
-    /// Returns `true` if the pool avoids failing servers, or moves sticky clients off those that drop
-    /// requests.
-    #[inline]
-    pub fn needs_response_events(&self) -> bool {
-        self.policy.needs_response_events
-    }
-
-    /// Reports a request that still waits for its response head.
+    /// Reports a request that still waits for its response head. Also returns the time until the
+    /// next check, if one is needed.
     pub fn check_wait(
         &self,
         index: usize,
         wait: &mut ReportedWait,
         (sent_at, now): (CoarseInstant, CoarseInstant),
-        client_ip: &[u8],
-    ) -> WaitCheck {
-        let (peers, waited) = (self.peer_summary(index, now), now.duration_since(sent_at));
+        (client, describe): (ClientId, impl FnOnce(Outcome) -> RequestResult),
+    ) -> (Option<ServerNotice>, Option<Duration>) {
+        let (time_limit, waited) =
+            (self.peer_summary(index, now).time_limit(), now.duration_since(sent_at));
+        let (is_first, is_late) = (wait.sent_at.is_none(), waited >= time_limit);
+        let may_avoid = self.policy.avoids_failing_servers;
+        *wait = ReportedWait { sent_at: Some(sent_at), is_reported: may_avoid || is_late, is_late };
         let mut notice = None;
-        if wait.sent_at.replace(sent_at).is_none() {
-            notice = self.record_event(index, ResponseEvent::Waiting { sent_at }, client_ip, now);
+        if may_avoid && is_first {
+            notice = self.record(index, (RequestEvent::Waiting { sent_at }, client), now);
         }
-        if waited >= peers.time_limit() && !wait.is_late {
-            wait.is_late = true;
-            notice = self.record_event(index, ResponseEvent::Late, client_ip, now).or(notice);
+        if !is_late {
+            return (notice, Some(time_limit - waited));
         }
-        let interval = peers.time_limit().checked_sub(waited).filter(|_| !wait.is_late);
-        WaitCheck { notice, interval }
+        let event = RequestEvent::Result(describe(Outcome::Late), waited);
+        (self.record(index, (event, client), now).or(notice), None)
+    }
+
+    /// Returns `true` if a page has succeeded on the server or one of its peers.
+    pub fn has_page_worked(&self, index: usize, page: u32, now: CoarseInstant) -> bool {
+        self.endpoint(index).results.has_page_worked(page, self.compared_peers(index, now))
     }
 
     /// Identifies the sticky client of a request.
@@ -83,22 +82,21 @@ impl ServerPool {
         SessionId::new(client_ip, cookies.map(HeaderValue::as_bytes))
     }
 
-    /// Records what a client's request has seen of a server.
-    pub fn record_event(
+    pub(super) fn record_and_compare(
         &self,
         index: usize,
-        event: ResponseEvent,
-        client_ip: &[u8],
+        (event, client): (RequestEvent, ClientId),
         now: CoarseInstant,
     ) -> Option<EpisodeNotice> {
-        let (peers, may_spare) = (self.peer_summary(index, now), || self.may_avoid(index, now));
-        let notice = self.endpoint(index).responses.record(event, client_ip, peers, may_spare, now);
+        let peers = self.policy.avoids_failing_servers.then(|| self.compared_peers(index, now));
+        let may_spare = || self.may_avoid(index, now);
+        let notice = self.endpoint(index).results.record((event, client), peers, may_spare, now);
         // In a shared outage, the server that failed first must not leave all requests to the others.
-        if !matches!(event, ResponseEvent::Served { .. } | ResponseEvent::Waiting { .. }) {
+        if event.result().is_some_and(|it| it.outcome != Outcome::Success) {
             for other in self.others(index).take(COMPARED_PEERS_MAX) {
-                let responses = &self.endpoint(other).responses;
-                if responses.is_avoided(now) {
-                    responses.reconsider(self.peer_summary(other, now), now);
+                let results = &self.endpoint(other).results;
+                if results.is_avoided(now) {
+                    results.reconsider(self.peer_summary(other, now), now);
                 }
             }
         }
@@ -107,9 +105,15 @@ impl ServerPool {
 
     /// Returns how a server's peers fare.
     fn peer_summary(&self, index: usize, now: CoarseInstant) -> PeerSummary {
-        let peers = self.peers(index, now).take(COMPARED_PEERS_MAX);
-        let histories = peers.map(|peer| &self.endpoint(peer).responses);
-        PeerSummary::new(&self.endpoint(index).responses, histories)
+        PeerSummary::new(&self.endpoint(index).results, self.compared_peers(index, now), now)
+    }
+
+    fn compared_peers(
+        &self,
+        index: usize,
+        now: CoarseInstant,
+    ) -> impl Iterator<Item = &ServerResults> + Clone {
+        self.peers(index, now).take(COMPARED_PEERS_MAX).map(|peer| &self.endpoint(peer).results)
     }
 
     /// Lets the strategy pick among the eligible peers of a server.
@@ -125,18 +129,18 @@ impl ServerPool {
         self.state().strategy_for(&self.members[first]).pick(&[], &candidates).or(Some(first))
     }
 
-    fn peers(&self, index: usize, now: CoarseInstant) -> impl Iterator<Item = usize> {
+    fn peers(&self, index: usize, now: CoarseInstant) -> impl Iterator<Item = usize> + Clone {
         self.others(index).filter(move |other| self.is_peer(index, *other, now))
     }
 
-    fn others(&self, index: usize) -> impl Iterator<Item = usize> + use<> {
+    fn others(&self, index: usize) -> impl Iterator<Item = usize> + Clone + use<> {
         (index + 1..self.members.len()).chain(0..index)
     }
 
     fn is_peer(&self, index: usize, other: usize, now: CoarseInstant) -> bool {
         other != index
             && self.is_in_service_beside(index, other, now)
-            && !self.endpoint(other).responses.is_avoided(now)
+            && !self.endpoint(other).results.is_avoided(now)
     }
 
     fn is_in_service_beside(&self, index: usize, other: usize, now: CoarseInstant) -> bool {
@@ -145,11 +149,11 @@ impl ServerPool {
             && self.endpoint(other).is_available(now)
     }
 
-    /// Returns `true` if the pool avoids servers, and at least half of the working ones would remain.
+    /// Returns `true` if at least half of the working ones would remain.
     fn may_avoid(&self, index: usize, now: CoarseInstant) -> bool {
         let others = self.others(index);
         let total =
             1 + others.filter(|other| self.is_in_service_beside(index, *other, now)).count();
-        self.policy.avoids_failing_servers && 2 * self.peers(index, now).count() >= total
+        2 * self.peers(index, now).count() >= total
     }
 }

@@ -1,10 +1,11 @@
-//! What the results of requests mean for a pool: passive health checks, ejection by error rate,
-//! and the retry budget. hot path
+//! What the results of requests mean for a pool: the thresholds of passive health checks and outlier
+//! detection, and the retry budget. hot path
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use balance::{CoarseInstant, FailureWindow, RateWindow};
+use balance::results::{ClientId, EpisodeNotice, RequestEvent};
+use balance::{CoarseInstant, RateWindow};
 use config::dynamic::OutlierDetection;
 use exchange::{RetryLimit, StatusRanges};
 use http::StatusCode;
@@ -12,11 +13,16 @@ use http::StatusCode;
 use super::ServerPool;
 use crate::Endpoint;
 
-/// Why a failure took a server out of rotation.
+/// A change of a server's state that the log must report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ejection {
-    PassiveCheck,
-    ErrorRate { errors: u64, requests: u64 },
+pub enum ServerNotice {
+    /// It has failed the passive health check.
+    Down,
+    Ejected {
+        errors: u64,
+        requests: u64,
+    },
+    Avoidance(EpisodeNotice),
 }
 
 impl ServerPool {
@@ -30,43 +36,53 @@ impl ServerPool {
         self.policy.retry_budget.as_ref()
     }
 
-    /// Returns `true` if [`Self::record_outcome`] has any effect.
-    pub fn needs_outcomes(&self) -> bool {
-        self.policy.passive_check.is_some() || self.policy.outlier_detection.is_some()
+    /// Returns `true` if the pool has a passive health check or outlier detection.
+    #[inline]
+    pub fn has_thresholds(&self) -> bool {
+        self.has_thresholds
     }
 
-    /// Returns `true` if a response counts against its server.
+    /// Returns `true` if a response counts as a failure toward the pool's thresholds.
     pub fn is_failure_status(&self, status: StatusCode) -> bool {
         let listed = self.passive_check().and_then(|it| it.statuses.as_ref());
-        listed.map_or(status.is_server_error(), |it| it.contains(status))
+        self.has_thresholds && listed.map_or(status.is_server_error(), |it| it.contains(status))
     }
 
-    /// Records the result of a request.
-    pub fn record_outcome(
+    /// Records what a client's request has seen of a server.
+    pub fn record(
         &self,
         index: usize,
-        is_success: bool,
+        (event, client): (RequestEvent, ClientId),
         now: CoarseInstant,
-    ) -> Option<Ejection> {
-        let endpoint = self.endpoint(index);
-        if self
-            .passive_check()
-            .is_some_and(|it| it.record_outcome(index, endpoint, is_success, now))
-        {
-            return Some(Ejection::PassiveCheck);
+    ) -> Option<ServerNotice> {
+        let notice = self.record_and_compare(index, (event, client), now);
+        if !event.result().is_some_and(|it| it.is_threshold_failure) {
+            return notice.map(ServerNotice::Avoidance);
         }
-        let settings = self.policy.outlier_detection.as_ref()?;
+        let endpoint = self.endpoint(index);
+        if self.passive_check().is_some_and(|it| it.apply(endpoint, now)) {
+            return Some(ServerNotice::Down);
+        }
+        let settings = self.count_request(index, now)?;
+        endpoint.results.totals.record_event();
+        self.eject_if_outlier(index, settings, now)
+    }
+
+    /// Counts a request that is no failure toward the pool's thresholds.
+    pub fn count_success(&self, index: usize, now: CoarseInstant) {
+        self.count_request(index, now);
+    }
+
+    /// Returns the settings of outlier detection, if it has counted the request.
+    fn count_request(&self, index: usize, now: CoarseInstant) -> Option<&OutlierDetection> {
+        let (settings, endpoint) = (self.policy.outlier_detection.as_ref()?, self.endpoint(index));
         // An unreachable server returns as soon as a probe connects.
         if endpoint.health.is_ejected(now) || endpoint.state(now).is_unreachable() {
             return None;
         }
-        endpoint.error_rate.advance(now, settings.window.as_std());
-        endpoint.error_rate.record_request();
-        if is_success {
-            return None;
-        }
-        endpoint.error_rate.record_event();
-        self.eject_if_outlier(index, settings, now)
+        endpoint.results.totals.advance(now, settings.window.as_std());
+        endpoint.results.totals.record_request();
+        Some(settings)
     }
 
     fn eject_if_outlier(
@@ -74,9 +90,9 @@ impl ServerPool {
         index: usize,
         settings: &OutlierDetection,
         now: CoarseInstant,
-    ) -> Option<Ejection> {
+    ) -> Option<ServerNotice> {
         let endpoint = self.endpoint(index);
-        let (requests, errors) = endpoint.error_rate.counts();
+        let (requests, errors) = endpoint.results.totals.counts();
         let is_outlier = requests >= u64::from(settings.min_requests)
             && errors * 100 >= requests * u64::from(settings.error_percent);
         if !is_outlier || !self.can_spare(index, settings, now) {
@@ -88,8 +104,8 @@ impl ServerPool {
             endpoint.health.end_ejection();
             return None;
         }
-        endpoint.error_rate.clear();
-        Some(Ejection::ErrorRate { errors, requests })
+        endpoint.results.totals.clear();
+        Some(ServerNotice::Ejected { errors, requests })
     }
 
     /// Returns `true` if enough servers of the same tier remain without this one.
@@ -111,26 +127,17 @@ pub struct PassiveHealthCheck {
     pub statuses: Option<StatusRanges>,
     /// Whether an active check, rather than time, marks servers up again.
     pub has_active_check: bool,
-    /// The failures of each server. Shared by all snapshots in which the server and the failure
-    /// threshold are unchanged.
-    pub failure_windows: Box<[Arc<FailureWindow>]>,
+    /// The failures in a row that mark a server down.
+    pub threshold: usize,
 }
 
 impl PassiveHealthCheck {
-    /// Records a request outcome for server `index`. Returns `true` if this marked the server down.
-    fn record_outcome(
-        &self,
-        index: usize,
-        endpoint: &Endpoint,
-        is_success: bool,
-        now: CoarseInstant,
-    ) -> bool {
-        let Some(failures) = self.failure_windows.get(index) else { return false };
-        if is_success {
-            failures.reset();
-            return false;
-        }
-        if !failures.record_failure(now, self.window) {
+    pub const THRESHOLD_MAX: usize = 1000;
+
+    /// Reads a server's results after a failure. Returns `true` if this marked the server down.
+    fn apply(&self, endpoint: &Endpoint, now: CoarseInstant) -> bool {
+        let ages = endpoint.results.threshold_failure_ages(self.threshold, now);
+        if ages.get(self.threshold - 1).is_none_or(|oldest| *oldest >= self.window) {
             return false;
         }
         let window = if self.has_active_check {

@@ -11,7 +11,7 @@ mod restart;
 mod selection;
 mod status;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod zones;
 
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use config::dynamic::{OutlierDetection, StickyCookie};
 use config::keyword_enums::BalancerStrategy;
 use exchange::ProxyError;
 
-pub use self::avoidance::{ReportedWait, WaitCheck};
-pub use self::feedback::{Ejection, PassiveHealthCheck, RetryBudget};
+pub use self::avoidance::ReportedWait;
+pub use self::feedback::{PassiveHealthCheck, RetryBudget, ServerNotice};
 pub use self::queue::QueueError;
 pub use self::restart::TrackRecord;
-pub use self::selection::{Pick, PickContext, Reachability, SessionRole, TrialRequest};
+pub use self::selection::{Pick, PickContext, Reachability, SessionRole};
 pub use self::status::{MemberStatus, PickPreview, PickReason};
 use crate::shared_counts::ReplicatedStickTable;
 use crate::wait_list::Queue;
@@ -39,7 +39,7 @@ pub struct ServerPool {
     state: ArcSwap<BalancerState>,
     pub(crate) policy: PoolPolicy,
     needs_load: bool,
-    needs_feedback: bool,
+    has_thresholds: bool,
     has_prefix_cookie: bool,
 }
 
@@ -95,7 +95,6 @@ pub(crate) struct PoolPolicy {
     pub(crate) queue_length_max: usize,
     pub(crate) connect_retries: u32,
     pub(crate) avoids_failing_servers: bool,
-    pub(crate) needs_response_events: bool,
     pub(crate) hold_timeout: Duration,
     pub(crate) track_record: Arc<TrackRecord>,
     pub(crate) passive_check: Option<PassiveHealthCheck>,
@@ -114,9 +113,7 @@ impl ServerPool {
         let needs_load = state.strategy.needs_load() || policy.has_limits;
         Arc::new(Self {
             needs_load,
-            needs_feedback: needs_load
-                || policy.passive_check.is_some()
-                || policy.outlier_detection.is_some(),
+            has_thresholds: policy.passive_check.is_some() || policy.outlier_detection.is_some(),
             has_prefix_cookie: state.sticky.as_ref().is_some_and(StickyCookies::is_prefix_mode),
             state: ArcSwap::from_pointee(state),
             members,
@@ -215,11 +212,6 @@ impl ServerPool {
     /// Returns `true` if the strategy or a limit needs in-flight counts.
     pub fn needs_load(&self) -> bool {
         self.needs_load
-    }
-
-    /// Returns `true` if the pool needs in-flight counts or the results of requests.
-    pub fn needs_feedback(&self) -> bool {
-        self.needs_feedback
     }
 
     /// Returns `true` if the strategy needs response times.

@@ -154,7 +154,7 @@ impl ServerPool {
             let is_across = |index: &usize| !is_beside(index) && is_equivalent(index);
             let takes_overflow = |index: &usize| {
                 self.rank(*index, now, failed).is_some_and(|it| it.differs_only_in_avoidance(own))
-                    && !self.endpoint(*index).responses.is_unresponsive(now)
+                    && !self.endpoint(*index).results.is_unresponsive(now)
             };
             self.indexes()
                 .filter(is_beside)

@@ -78,16 +78,6 @@ impl Rank {
     }
 }
 
-/// The requests that may go to an avoided server as a trial.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum TrialRequest {
-    /// It can be sent again if the trial fails.
-    Safe,
-    Write,
-    /// It has failed elsewhere, or the pick is only a preview.
-    Unsuitable,
-}
-
 /// After this many failed attempts, a request skips the unreachable servers.
 const LAST_RESORT_ATTEMPTS_MAX: usize = 3;
 
@@ -96,7 +86,7 @@ impl ServerPool {
     /// `None` if all are down. `failed` has the endpoint IDs of the request's failed attempts.
     #[inline]
     pub fn pick(&self, context: PickContext<'_>, failed: &[u64]) -> Option<Pick> {
-        self.pick_with_trial(context, failed, TrialRequest::Unsuitable)
+        self.pick_with_trial(context, failed, false)
     }
 
     /// Like [`Self::pick`], but an avoided server keeps its turn if its next trial is due. So trials
@@ -105,7 +95,7 @@ impl ServerPool {
         &self,
         context: PickContext<'_>,
         failed: &[u64],
-        trial: TrialRequest,
+        may_be_trial: bool,
     ) -> Option<Pick> {
         let (state, now) = (self.state(), context.now);
         if (state.sticky.is_some() || self.policy.stick_table.is_some())
@@ -116,8 +106,8 @@ impl ServerPool {
         let key = context.hash_key.unwrap_or(context.client_ip);
         let is_pinned = state.strategy.hash_for(key).is_some();
         let is_usable = |index: usize| {
-            let is_usable =
-                self.members[index].has_best_rank(now) && !self.passes_over(index, trial, now);
+            let is_usable = self.members[index].has_best_rank(now)
+                && !self.passes_over(index, may_be_trial, now);
             if !is_usable {
                 self.endpoint(index).health.reachability.record_demand(now);
             }
@@ -127,9 +117,10 @@ impl ServerPool {
             true => None,
             false => state.strategy.pick(key, &Candidates { pool: self, now, is_usable }),
         };
-        let index = unranked.or_else(|| self.pick_by_rank(&state, key, now, failed, trial))?;
-        let is_avoided = self.endpoint(index).responses.is_avoided(now);
-        if is_avoided && !is_pinned && !self.passes_over(index, trial, now) {
+        let index =
+            unranked.or_else(|| self.pick_by_rank(&state, key, now, failed, may_be_trial))?;
+        let is_avoided = self.endpoint(index).results.is_avoided(now);
+        if is_avoided && !is_pinned && !self.passes_over(index, may_be_trial, now) {
             return Some(Pick { index, is_pinned, session: SessionRole::Trial, set_cookie: None });
         }
         let set_cookie = self.bind_client(&state, index, context);
@@ -138,19 +129,16 @@ impl ServerPool {
 
     /// Returns `true` if a server is avoided, and this request is not its trial.
     #[inline]
-    fn passes_over(&self, index: usize, trial: TrialRequest, now: CoarseInstant) -> bool {
-        let responses = &self.endpoint(index).responses;
-        responses.is_avoided(now)
-            && (trial == TrialRequest::Unsuitable
-                || !responses.is_trial_due(trial == TrialRequest::Safe, now))
+    fn passes_over(&self, index: usize, may_be_trial: bool, now: CoarseInstant) -> bool {
+        let results = &self.endpoint(index).results;
+        results.is_avoided(now) && !(may_be_trial && results.is_trial_due(now))
     }
 
     /// Picks a server for one request of a sticky client, whose session stays where it is.
     #[cold]
     pub fn pick_substitute(&self, context: PickContext<'_>, failed: &[u64]) -> Option<Pick> {
         let key = context.hash_key.unwrap_or(context.client_ip);
-        let index =
-            self.pick_by_rank(&self.state(), key, context.now, failed, TrialRequest::Unsuitable)?;
+        let index = self.pick_by_rank(&self.state(), key, context.now, failed, false)?;
         // Unless it is pinned, a queue or a race could assign the client to a third server.
         Some(Pick { index, is_pinned: true, session: SessionRole::Substitute, set_cookie: None })
     }
@@ -193,11 +181,11 @@ impl ServerPool {
         context: PickContext<'_>,
     ) -> Option<Pick> {
         let session = || self.session_id(context.headers, context.client_ip);
-        if !self.endpoint(own).responses.drops_requests_of(session, context.now) {
+        if !self.endpoint(own).results.drops_requests_of(session, context.now) {
             return None;
         }
         let index = self.pick_peer(own, context.now, |peer| {
-            !peer.responses.drops_requests_of(session, context.now)
+            !peer.results.drops_requests_of(session, context.now)
         })?;
         let set_cookie = self.bind_client(state, index, context);
         Some(Pick { index, is_pinned: true, session: SessionRole::None, set_cookie })
@@ -239,7 +227,7 @@ impl ServerPool {
         key: &[u8],
         now: CoarseInstant,
         failed: &[u64],
-        trial: TrialRequest,
+        may_be_trial: bool,
     ) -> Option<usize> {
         let is_pinned = state.strategy.hash_for(key).is_some();
         let leaves_zone = self.has_failed_locally(failed);
@@ -247,7 +235,7 @@ impl ServerPool {
             let rank = self.rank(index, now, failed)?;
             let rank = Rank {
                 is_suspect: rank.is_suspect && !is_pinned,
-                is_avoided: self.passes_over(index, trial, now) && !is_pinned,
+                is_avoided: self.passes_over(index, may_be_trial, now) && !is_pinned,
                 ..rank
             };
             // The zone only breaks ties.
@@ -279,7 +267,7 @@ impl ServerPool {
             // Neither a lost packet nor the order of first checks may select a second writer.
             is_unverified: health.is_unverified() && !self.is_ordered(),
             is_suspect: state != ServerState::Reachable && !self.is_ordered(),
-            is_avoided: endpoint.responses.is_avoided(now),
+            is_avoided: endpoint.results.is_avoided(now),
         })
     }
 
@@ -421,6 +409,10 @@ impl<F: Fn(usize) -> bool> PoolMembers for Candidates<'_, F> {
 
     fn load(&self, index: usize) -> &LoadStats {
         &self.pool.endpoint(index).load
+    }
+
+    fn penalty_ms(&self, index: usize) -> f64 {
+        self.pool.endpoint(index).results.penalty_ms(self.now)
     }
 
     fn now(&self) -> CoarseInstant {

@@ -8,7 +8,7 @@ use balance::CoarseInstant;
 use config::keyword_enums::BalancerStrategy;
 use serde::{Deserialize, Serialize};
 
-use super::{Member, PickContext, ServerPool, TrialRequest};
+use super::{Member, PickContext, ServerPool};
 use crate::{Endpoint, UsageCounts};
 
 /// A server's role and state in its pool. docs/reference/endpoints.md describes the fields.
@@ -80,7 +80,7 @@ impl ServerPool {
             spillover: *is_remote,
             unreachable: endpoint.state(now).is_unreachable(),
             ejected: endpoint.health.is_ejected(now),
-            avoided: endpoint.responses.avoidance(now).map(|it| it.cause.as_str().to_owned()),
+            avoided: endpoint.results.avoidance_cause(now).map(|it| it.as_str().to_owned()),
             unverified: endpoint.health.is_unverified() && endpoint.health.is_up(now),
             use_client_port: endpoint.uses_client_port,
             tier: NonZeroU32::new(*tier),
@@ -129,10 +129,7 @@ impl ServerPool {
         if state.strategy.hash_for(key).is_some() {
             let has_key = self.strategy() == BalancerStrategy::Hash;
             let reason = if has_key { PickReason::HashKey } else { PickReason::ClientIp };
-            return only(
-                self.pick_by_rank(&state, key, now, &[], TrialRequest::Unsuitable),
-                reason,
-            );
+            return only(self.pick_by_rank(&state, key, now, &[], false), reason);
         }
         let Some(best) = self.best_rank(now, &[]) else { return PickPreview::default() };
         let ranked =

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use balance::CoarseInstant;
+use balance::results::{ClientId, Outcome, RequestResult};
 use exchange::RetryLimit;
 use header_list::HeaderList;
 use telemetry::ReasonCode;
@@ -35,6 +36,12 @@ pub(super) fn now() -> CoarseInstant {
 fn pick(pool: &ServerPool) -> Option<Pick> {
     let headers = &HeaderList::new();
     pool.pick(PickContext { headers, client_ip: b"10.0.0.1", hash_key: None, now: now() }, &[])
+}
+
+/// Records a 5xx.
+pub(crate) fn fail(pool: &ServerPool, index: usize, now: CoarseInstant) -> Option<ServerNotice> {
+    let result = RequestResult { is_threshold_failure: true, ..Outcome::Error.into() };
+    pool.record(index, (ReportedWait::default().end(result, now), ClientId::default()), now)
 }
 
 /// Returns the names of the servers that one client's requests reach.
@@ -139,7 +146,7 @@ fn outlier_detection_respects_max_ejection_percent_when_all_servers_fail() {
     {
         let pool = pool(&format!("outlierDetection: {{maxEjectionPercent: {percent}}}"), servers);
         for index in (0..servers.len()).cycle().take(100) {
-            pool.record_outcome(index, false, now());
+            fail(&pool, index, now());
         }
         assert_eq!(reached(&pool), left);
     }
@@ -148,12 +155,12 @@ fn outlier_detection_respects_max_ejection_percent_when_all_servers_fail() {
 #[test]
 fn outlier_ejection_requires_minimum_request_count_and_error_rate() {
     let pool = pool("outlierDetection: {}", &["", ""]);
-    assert!((0..90).all(|count| pool.record_outcome(0, count % 3 != 0, now()).is_none()));
-    assert!((0..9).all(|_| pool.record_outcome(1, false, now()).is_none()));
-    assert_eq!(
-        pool.record_outcome(1, false, now()),
-        Some(Ejection::ErrorRate { errors: 10, requests: 10 })
-    );
+    for _ in 0..30 {
+        assert_eq!(fail(&pool, 0, now()), None);
+        (0..2).for_each(|_| pool.count_success(0, now()));
+    }
+    assert!((0..9).all(|_| fail(&pool, 1, now()).is_none()));
+    assert_eq!(fail(&pool, 1, now()), Some(ServerNotice::Ejected { errors: 10, requests: 10 }));
     assert!(pool.endpoint(1).is_available(now().saturating_add(Duration::from_secs(30))));
     pool.endpoint(0).health.mark_down(now());
     assert_eq!(reached(&pool), "b", "an ejected server is better than none");

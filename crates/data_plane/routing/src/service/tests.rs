@@ -14,6 +14,7 @@ use telemetry::ReasonCode;
 use super::*;
 use crate::RouteTarget;
 use crate::compile::CompileOutput;
+use crate::pool::tests::fail;
 
 fn balancer(urls: &[&str]) -> ServersLoadBalancer {
     let server = |url: &&str| ServerSettings { url: url.to_string(), ..Default::default() };
@@ -160,7 +161,7 @@ fn passive_health_check_ejects_a_server_for_exactly_one_window() {
     let balancer = service.load_balancer().expect("a load balancer");
     let start = now();
     let at = |second| start.saturating_add(Duration::from_secs(second));
-    let failure_ejects = |second| balancer.pool.record_outcome(0, false, at(second)).is_some();
+    let failure_ejects = |second| fail(&balancer.pool, 0, at(second)).is_some();
     assert_eq!([0, 60, 100].map(failure_ejects), [false, false, true]);
     let is_up = |second| balancer.servers[0].endpoint.health.is_up(at(second));
     assert_eq!([100, 159, 160].map(is_up), [false, false, true]);
@@ -184,7 +185,7 @@ fn server_health_state_survives_membership_changes() {
     let (before, after) = (app(&before), app(&after));
     let (before, after) = (before.load_balancer().unwrap(), after.load_balancer().unwrap());
     assert!(Arc::ptr_eq(&before.servers[1], &after.servers[1]));
-    let note = |balancer: &LoadBalancer| balancer.pool.record_outcome(1, false, now()).is_some();
+    let note = |balancer: &LoadBalancer| fail(&balancer.pool, 1, now()).is_some();
     assert!(!note(before), "one failure is not enough");
     assert!(note(after), "the second is");
     assert!(!before.servers[1].endpoint.health.is_up(now()));

@@ -7,6 +7,7 @@ mod holding;
 mod holding_conditions;
 mod host;
 mod options;
+mod plain_rotation;
 mod resending;
 mod retries;
 mod silence;

@@ -5,33 +5,35 @@ use std::net::{Shutdown, TcpListener};
 
 use serde_json::json;
 use testkit::ports::ReservedPort;
-use testkit::running_proxy::send_get;
+use testkit::running_proxy::{RunningProxy, send_get};
 
 use super::host::Host;
 use super::{answer, answers, routes, send, service, start};
 
-#[test]
-fn stick_table_keeps_its_client_after_a_closed_connection_or_a_retried_status() {
+fn start_sticky_pair_with_retry() -> (RunningProxy, [Host; 2]) {
     let [a, b] = ["a", "b"].map(Host::start);
     let options = json!({"strategy": "first", "sticky": {"source": {}}});
     let mut routes = routes("http", options, &[(&a, json!({})), (&b, json!({}))]);
     routes["http"]["middlewares"] = json!({"m": {"retry": {"attempts": 2, "status": ["503"]}}});
     routes["http"]["routers"]["r"]["middlewares"] = json!(["m"]);
-    let proxy = start(&routes);
+    (start(&routes), [a, b])
+}
+
+#[test]
+fn stick_table_keeps_its_client_after_a_closed_connection_or_a_retried_status() {
+    let (proxy, _hosts) = start_sticky_pair_with_retry();
     let ask = |request| answer(send(&proxy, request, ""));
     let found = ["GET /", "GET /crash-a", "GET /", "GET /fail-a", "GET /"].map(ask);
-    assert_eq!(found, ["a", "b", "a", "b", "a"]);
+    assert_eq!(found, ["a", "502", "a", "b", "a"]);
 }
 
 #[test]
 fn sticky_client_leaves_a_server_that_fails_twice_in_a_row_where_another_succeeds() {
-    let [a, b] = ["a", "b"].map(Host::start);
-    let options = json!({"strategy": "first", "sticky": {"source": {}}});
-    let proxy = start(&routes("http", options, &[(&a, json!({})), (&b, json!({}))]));
+    let (proxy, _hosts) = start_sticky_pair_with_retry();
     let ask = |request| answer(send(&proxy, request, ""));
-    let everywhere = "GET /crash-a/crash-b";
-    assert_eq!(["GET /", everywhere, everywhere, "GET /"].map(ask), ["a", "502", "502", "a"]);
-    assert_eq!(["GET /crash-a", "GET /crash-a", "POST /"].map(ask), ["b", "b", "b"]);
+    let everywhere = "GET /fail-a/fail-b";
+    assert_eq!(["GET /", everywhere, everywhere, "GET /"].map(ask), ["a", "503", "503", "a"]);
+    assert_eq!(["GET /fail-a", "GET /fail-a", "POST /"].map(ask), ["b", "b", "b"]);
 }
 
 #[test]

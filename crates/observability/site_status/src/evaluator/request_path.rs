@@ -257,7 +257,7 @@ impl StatusEvaluator<'_> {
             passes_health_check: is_upstream
                 && equivalent.any(|other| {
                     health_checked_servers(other)
-                        .any(|server| server.endpoint.outcomes.probe_passed_at().is_some())
+                        .any(|server| server.endpoint.last_probe.passed_at().is_some())
                 }),
             ..Signals::default()
         }

@@ -1,14 +1,14 @@
 //! Finds the servers and instances that keep failing while their route works.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use alerting::{ALL_SERVERS, AlertKey, Extent};
-use availability::{CheckSignal, Sample, ServerHistory, ServerSignals, VisitorSignal};
+use availability::{CheckSignal, VisitorSignal, persistence_ms};
+use balance::results::{Review, Standing};
 use config::decode_dynamic::ConfigObjectKind;
 use config::redacted_url;
 use provider_api::InstanceFailure;
-use routing::{FailureStage, RequestTrend, provider_of};
+use routing::{Outcome, RequestTrend, provider_of};
 
 use super::{HealthEvaluation, RouteEvidence, has_code, to_problem};
 use crate::code::{Aspect, Code};
@@ -20,9 +20,6 @@ use crate::site_health::SiteHealth;
 use crate::upstream::PoolMember;
 use crate::verdict::{State, Verdict};
 
-/// By subject, router and server ID. A server that has never failed has no entry.
-pub(super) type ServerHistories = HashMap<(String, String, u64), ServerHistory>;
-
 /// The servers behind one router of a site, or behind a TCP service.
 pub(super) struct ServerGroup<'a> {
     pub(super) key: &'a AlertKey,
@@ -31,35 +28,20 @@ pub(super) struct ServerGroup<'a> {
     pub(super) instances: Instances,
 }
 
-/// What a router's visitors and its last check show about its servers.
-#[derive(Default)]
-struct ServerEvidence<'a> {
-    samples: Vec<Sample>,
-    failed_checks: &'a [ServerResult],
-}
-
 impl HealthEvaluation<'_> {
     pub(super) fn add_servers(&mut self, group: &ServerGroup<'_>) {
         let RouteEvidence { verdicts, servers, .. } = group.evidence;
-        let probes = self.status.probes;
-        let check = probes.last_check(&group.key.subject);
-        let mut evidence = ServerEvidence::default();
-        if let Some(router) = group.router {
-            if router.is_https_redirect {
-                return;
-            }
-            if servers.len() > 1 {
-                evidence.samples =
-                    probes.visitors.samples(&router.subject(), self.status.now.instant);
-            }
-            let result =
-                check.iter().flat_map(|check| &check.routers).find(|it| it.router == router.name);
-            evidence.failed_checks = result.map_or(&[], |result| &result.failed_servers);
+        if group.router.is_some_and(|router| router.is_https_redirect) {
+            return;
         }
+        let check = self.status.probes.last_check(&group.key.subject);
+        let mut results = check.iter().flat_map(|check| &check.routers);
+        let result = group.router.and_then(|router| results.find(|it| it.router == router.name));
+        let failed_checks = result.map_or(&[][..], |result| &result.failed_servers);
         let mut found = self.judge_instances(group);
         for server in servers {
             let key = group.key.with_part(Extent::Server, &redacted_url(server.subject.name));
-            let health = self.judge_server(group, server, &key, &evidence);
+            let health = self.judge_server(group, server, &key, failed_checks);
             found.push((key, health));
         }
         let is_hidden = has_code(verdicts, Code::RequestsMaintenance)
@@ -69,7 +51,7 @@ impl HealthEvaluation<'_> {
             let failing = servers.iter().map(|server| server.subject.endpoint);
             let failing = failing.filter(|it| {
                 matches!(
-                    it.outcomes.trend(),
+                    it.results.trend(),
                     RequestTrend::Unreachable | RequestTrend::Failing(ALL_ROUTES_FAILURES_MIN..)
                 )
             });
@@ -122,7 +104,7 @@ impl HealthEvaluation<'_> {
         group: &ServerGroup<'_>,
         server: &PoolMember<'_>,
         key: &AlertKey,
-        evidence: &ServerEvidence<'_>,
+        failed_checks: &[ServerResult],
     ) -> SiteHealth {
         if !server.is_in_rotation {
             return SiteHealth::Maintenance;
@@ -138,68 +120,60 @@ impl HealthEvaluation<'_> {
                 .verdicts
                 .iter()
                 .any(|it| it.is_problem() && it.code.aspect() == Aspect::Upstream);
-        let check = evidence.failed_checks.iter().find(|result| result.id == endpoint.id);
-        let probe_failure = if is_unreachable {
-            Some(verdict.clone())
-        } else {
-            let failed_check = check.filter(|result| !result.history.awaits_retry());
-            let avoidance = || server.subject.avoidance_problem(now.instant);
-            failed_check.map(|it| it.verdict.clone()).or_else(avoidance)
-        };
-        let now_ms = self.status.probes.visitors.to_ms(now.instant);
-        let (failure_bits, stage) = endpoint.outcomes.export();
-        let last_failure = endpoint.last_failures.failure().filter(|_| failure_bits != 0);
-        let age = last_failure.as_ref().map(|failure| now.since_wall(failure.time));
-        let signals = ServerSignals {
-            id: endpoint.id,
-            now_ms,
-            delay_ms: self.status.delay_ms(),
-            samples: &evidence.samples,
-            failure_bits: if stage == FailureStage::Response { failure_bits } else { 0 },
-            last_failure_ms: age.map_or(0, |age| now_ms.saturating_sub(age.as_millis() as u64)),
-            is_probe_failing: probe_failure.is_some(),
-            has_open_alert: self.status.open_alerts.contains(key),
-        };
-        let id = (
-            key.subject.clone(),
-            group.router.map(|it| it.name.clone()).unwrap_or_default(),
-            endpoint.id,
-        );
-        let mut history = self.previous.servers.remove(&id).unwrap_or_default();
-        let is_failing = history.judge(&signals);
-        if history != ServerHistory::default() {
-            self.memory.servers.insert(id, history);
-        }
+        let check = failed_checks.iter().find(|result| result.id == endpoint.id);
+        let failed_check = check.filter(|result| !result.history.awaits_retry());
+        let has_open_alert = self.status.open_alerts.contains(key);
+        let standing = self.review(group, server, has_open_alert, check.is_some());
+        let failure = (is_unreachable.then(|| verdict.clone()))
+            .or_else(|| failed_check.map(|it| it.verdict.clone()))
+            .or_else(|| server.subject.lasting_problem(endpoint.condition(now.coarse())));
+        let is_failing = failure.is_some();
         if is_failing {
             self.memory.failing_servers.insert(endpoint.id);
         }
         let is_rejected =
-            verdict.code == Code::UpstreamDown && endpoint.outcomes.is_check_rejected();
+            verdict.code == Code::UpstreamDown && endpoint.last_probe.is_check_rejected();
         if is_rejected && server.allows_standby {
             return SiteHealth::Up;
         }
         let is_standby = server.is_spare || is_rejected && endpoint.health.is_unverified();
-        if is_failing
-            && (signals.has_open_alert || !is_standby && !self.is_in_rollout(group, server))
+        if let Some(failure) = &failure
+            && (has_open_alert || !is_standby && !self.is_in_rollout(group, server))
         {
-            return down(&probe_failure.unwrap_or_else(|| {
-                let reason = last_failure.as_ref().map_or("no usable response", |it| &it.reason);
-                let cause =
-                    format!("`{}` fails requests that other servers handle: {reason}.", key.part);
-                Verdict::new(State::Warning, Code::UpstreamFailing, cause)
-                    .with_fix("Check the application's log, or drain the server.")
-            }));
+            return down(failure);
         }
         // A check that all servers fail singles out none of them, but shows no recovery either.
         let do_all_fail = group.evidence.decision.check == CheckSignal::Retrying;
         let is_in_doubt = is_failing
+            || standing != Standing::Working
             || do_all_fail
             || check.is_some()
             || group.evidence.is_verified == Some(false)
             || verdict.state == State::Error;
-        let works = history.has_recovered()
+        let works = endpoint.results.last_outcome() == Some(Outcome::Success)
             || !verdict.is_problem() && (verdict.state == State::Ok || self.is_connectable(server));
         if works && !is_in_doubt { SiteHealth::Up } else { SiteHealth::Unknown }
+    }
+
+    /// Compares a server's results with those of the router's other servers.
+    fn review(
+        &self,
+        group: &ServerGroup<'_>,
+        server: &PoolMember<'_>,
+        has_open_alert: bool,
+        has_failed_check: bool,
+    ) -> Standing {
+        let endpoint = server.subject.endpoint;
+        let others = group.evidence.servers.iter().filter(|it| it.is_in_rotation && !it.is_spare);
+        let siblings = (others.map(|it| it.subject.endpoint))
+            .filter(|it| it.id != endpoint.id)
+            .map(|it| &it.results)
+            .filter(|it| !matches!(it.standing(), Standing::Failing { .. }));
+        let persistence_ms =
+            if has_open_alert { 0 } else { persistence_ms(self.status.delay_ms()) };
+        let persistence = Duration::from_millis(persistence_ms);
+        let review = Review { persistence, has_failed_check, now: self.status.now.coarse() };
+        endpoint.results.review(&Vec::from_iter(siblings.take(COMPARED_SIBLINGS_MAX)), review)
     }
 
     /// A new container without a health check is in rotation before its application listens.
@@ -224,4 +198,5 @@ fn down(verdict: &Verdict) -> SiteHealth {
 /// Failed requests in a row, over all routes, which show that no other route of a server works.
 /// It counts only while visitors show an outage.
 const ALL_ROUTES_FAILURES_MIN: u32 = 6;
+const COMPARED_SIBLINGS_MAX: usize = 16;
 const ROLLOUT_DELAYS: u32 = 3;

@@ -1,13 +1,17 @@
 //! Stands in for the data plane: what requests, checks and connections get from the servers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use availability::{CheckGrade, Outcome, SampledRequest};
+use balance::ResponseClass;
+use balance::results::{self, ClientId, Page, RequestEvent, RequestResult, ServerResults};
 use exchange::ProxyError;
 use fastrand::Rng;
 use http::StatusCode;
 use routing::site_check::{CheckHandler, CheckOutcome, CheckResponse, SiteCheckReport};
-use routing::{FailureStage, Server};
+use routing::{Endpoint, Server};
 use telemetry::ReasonCode;
 use telemetry::visits::{
     ActiveVisit, SampleKind, VisitFeed, VisitResult, VisitSampler, VisitSubject,
@@ -24,15 +28,24 @@ pub(super) struct Network<'a> {
     sampler: Arc<VisitSampler>,
     /// With the times of their responses, in milliseconds.
     in_flight: Vec<(u64, ActiveVisit)>,
+    /// What the servers' results have yet to learn, by its time.
+    events: BTreeMap<u64, Vec<(Arc<Endpoint>, RequestEvent, ClientId)>>,
 }
 
 impl<'a> Network<'a> {
     pub(super) fn new(site: &'a Site, start: Moment, feed: Arc<VisitFeed>) -> Self {
-        Self { site, start, feed, sampler: Arc::default(), in_flight: Vec::new() }
+        Self {
+            site,
+            start,
+            feed,
+            sampler: Arc::default(),
+            in_flight: Vec::new(),
+            events: BTreeMap::new(),
+        }
     }
 
     pub(super) fn at(&self, time_ms: u64) -> Moment {
-        let elapsed = std::time::Duration::from_millis(time_ms);
+        let elapsed = Duration::from_millis(time_ms);
         Moment { instant: self.start.instant + elapsed, wall: self.start.wall + elapsed }
     }
 
@@ -48,21 +61,13 @@ impl<'a> Network<'a> {
     ) {
         let Some(server) = servers.get(usize::from(request.server == Some(1))) else { return };
         let (endpoint, now) = (&server.endpoint, self.at(request.started_ms));
+        self.schedule_results(request, endpoint);
         let result = match request.outcome {
-            Outcome::Status(status @ 500..) => {
-                endpoint.record_failure(FailureStage::Response, now.wall, || "status 500".into());
-                VisitResult::Upstream(status)
-            }
-            Outcome::Status(status) => {
-                endpoint.outcomes.record_success();
-                VisitResult::Upstream(status)
-            }
+            Outcome::Status(status) => VisitResult::Upstream(status),
             // A refused request is tried on each server.
             Outcome::Undelivered if self.refuses(request.started_ms / 1000) => {
                 for server in servers {
-                    server
-                        .endpoint
-                        .record_failure(FailureStage::Connect, now.wall, || "refused".into());
+                    server.endpoint.record_unreachable(now.wall, || "refused".into());
                 }
                 VisitResult::ProxyError(ReasonCode::ConnectRefused)
             }
@@ -93,8 +98,47 @@ impl<'a> Network<'a> {
         self.in_flight.push((request.ended_ms, visit));
     }
 
+    /// The model has picked the server, so no pool avoids it.
+    fn schedule_results(&mut self, request: &SampledRequest, endpoint: &Arc<Endpoint>) {
+        const TIME_LIMIT_MS: u64 = 1000;
+        let SampledRequest { request: visit, started_ms, ended_ms, outcome, .. } = *request;
+        let page = Page { id: visit.pattern, is_auxiliary: visit.is_auxiliary };
+        let waited = Duration::from_millis(ended_ms - started_ms);
+        let mut schedule = |time_ms, outcome: results::Outcome, was_late| {
+            let event =
+                RequestEvent::Result(RequestResult { page, was_late, ..outcome.into() }, waited);
+            let client = ClientId::new(&visit.client.to_le_bytes());
+            self.events.entry(time_ms).or_default().push((Arc::clone(endpoint), event, client));
+        };
+        let is_late = ended_ms > started_ms + TIME_LIMIT_MS;
+        if is_late {
+            schedule(started_ms + TIME_LIMIT_MS, results::Outcome::Late, false);
+        }
+        if let Outcome::Status(status) = outcome {
+            let has_worked = || endpoint.results.has_page_worked(page.id, std::iter::empty());
+            schedule(ended_ms, ResponseClass::new(status, has_worked).into(), is_late);
+        }
+    }
+
+    fn record_results(&mut self, now_ms: u64) {
+        while let Some(due) = self.events.first_entry().filter(|it| *it.key() <= now_ms) {
+            let (time_ms, events) = due.remove_entry();
+            let now = self.at(time_ms);
+            for (endpoint, event, client) in events {
+                if event.result().is_some_and(|it| it.outcome == results::Outcome::Error) {
+                    endpoint.describe_failure(results::Outcome::Error, now.wall, || {
+                        "status 500".into()
+                    });
+                }
+                let peers = None::<std::iter::Empty<&ServerResults>>;
+                endpoint.results.record((event, client), peers, || false, now.coarse());
+            }
+        }
+    }
+
     /// Ends the visits whose responses have arrived.
     pub(super) fn finish_visits(&mut self, now_ms: u64) {
+        self.record_results(now_ms);
         if self.in_flight.is_empty() {
             return;
         }

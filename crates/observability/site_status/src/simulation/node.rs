@@ -8,8 +8,8 @@ use alerting::{AlertTimeline, Condition, LocalReport};
 use availability::SampledRequest;
 use fastrand::Rng;
 use futures_util::FutureExt;
-use routing::RequestTrend;
 use routing::site_check::{SiteCheckReport, SiteCheckRunner};
+use routing::{Outcome, RequestTrend};
 use telemetry::traffic::TrafficStats;
 
 use super::container::Container;
@@ -151,8 +151,8 @@ impl<'a> Node<'a> {
         // The effect of `ConnectProbe::recheck`, which runs every three seconds during an outage.
         if is_rechecked || is_down && time.is_multiple_of(4) {
             let unreachable =
-                accepting.iter().filter(|it| it.outcomes.trend() == RequestTrend::Unreachable);
-            unreachable.for_each(|endpoint| endpoint.outcomes.clear_failures());
+                accepting.iter().filter(|it| it.results.trend() == RequestTrend::Unreachable);
+            unreachable.for_each(|endpoint| endpoint.results.record_probe(Outcome::Cleared));
         }
         self.tracker.publish(&self.probes, all);
         if is_down || !self.probes.open_alerts().is_empty() {

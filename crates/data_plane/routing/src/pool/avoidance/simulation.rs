@@ -11,7 +11,7 @@ use header_list::HeaderList;
 
 use super::*;
 use crate::pool::tests::{now, pool};
-use crate::{PickContext, SessionRole, TrialRequest};
+use crate::{PickContext, SessionRole};
 
 /// What a server does with a request: its work in milliseconds, and whether it then fails.
 #[derive(Clone, Copy)]
@@ -121,9 +121,9 @@ impl<'a> Simulation<'a> {
     fn arrive(&mut self, visit: usize, time: u64) {
         let (headers, client_ip) = (&HeaderList::new(), &self.visits[visit].client);
         let context = PickContext { headers, client_ip, hash_key: None, now: clock(time) };
-        let pick = self.pool.pick_with_trial(context, &[], TrialRequest::Safe).expect("a server");
+        let pick = self.pool.pick_with_trial(context, &[], true).expect("a server");
         if pick.session == SessionRole::Trial {
-            self.pool.endpoint(pick.index).responses.record_trial(clock(time));
+            self.pool.endpoint(pick.index).results.record_trial(clock(time));
         }
         self.send(visit, pick.index, time);
     }
@@ -150,9 +150,10 @@ impl<'a> Simulation<'a> {
         let Attempt { visit, server, sent_at, ref mut wait, .. } = self.attempts[attempt];
         let Visit { client, outcome: None, .. } = self.visits[visit] else { return };
         let times = (clock(sent_at), clock(time));
-        let check = self.pool.check_wait(server, wait, times, &client);
-        self.notice_count += usize::from(check.notice.is_some());
-        if let Some(interval) = check.interval {
+        let request = (ClientId::new(&client), RequestResult::from);
+        let (notice, interval) = self.pool.check_wait(server, wait, times, request);
+        self.notice_count += usize::from(notice.is_some());
+        if let Some(interval) = interval {
             self.schedule_check(attempt, interval, time);
         }
     }
@@ -160,11 +161,9 @@ impl<'a> Simulation<'a> {
     fn respond(&mut self, attempt: usize, is_error: bool, time: u64) {
         let Attempt { visit, server, wait, .. } = self.attempts[attempt];
         let Visit { client, outcome: None, .. } = self.visits[visit] else { return };
-        let event = match is_error {
-            true => ResponseEvent::Failed { is_late: wait.is_late, has_response: true },
-            false => wait.served(clock(time)),
-        };
-        let notice = self.pool.record_event(server, event, &client, clock(time));
+        let outcome = if is_error { Outcome::Error } else { Outcome::Success };
+        let event = (wait.end(outcome.into(), clock(time)), ClientId::new(&client));
+        let notice = self.pool.record(server, event, clock(time));
         self.notice_count += usize::from(notice.is_some());
         self.visits[visit].outcome = Some((time, is_error));
     }
