@@ -99,3 +99,24 @@ fn remove_site(proxy: &mut RunningProxy) {
     proxy.apply_file("r.yml", &other.to_string());
     proxy.wait_for_config(&["marker"], &[]);
 }
+
+#[test]
+fn whole_queue_of_a_busy_route_is_routed_afresh() {
+    let a = Host::start("a");
+    let mut config =
+        routes("http", json!({"maxQueueLength": 30}), &[(&a, json!({"maxConnections": 1}))]);
+    config["http"]["middlewares"] = json!({"m": {"addPrefix": {"prefix": "/v1"}}});
+    config["http"]["routers"]["r"]["middlewares"] = json!(["m"]);
+    let proxy = start(&config);
+    let _blocker = send(&proxy, "GET /hold-a", "");
+    a.await_request("/hold-a");
+    let (sender, answers) = std::sync::mpsc::channel();
+    for sender in std::iter::repeat_n(sender, 31) {
+        let client = send(&proxy, "GET /", "");
+        std::thread::spawn(move || sender.send(answer(client)));
+    }
+    assert_eq!(answers.recv().expect("an answer"), "503", "the queue is full");
+    config["http"]["middlewares"]["m"] = json!({"ipAllowList": {"sourceRange": ["192.0.2.1"]}});
+    proxy.apply_file("r.yml", &config.to_string());
+    assert_eq!(Vec::from_iter(answers), ["403"; 30]);
+}

@@ -155,7 +155,7 @@ fn held_request_meets_a_new_guard_or_gets_503_if_its_body_is_gone() {
     for (old, method, expected) in [
         (json!({"headers": {"customRequestHeaders": {"X-Release": "1"}}}), "PUT", "403"),
         (json!({"buffering": {"maxRequestBodyBytes": 1000}}), "PUT", "403"),
-        (json!({"grpcWeb": {}}), "POST", "503"),
+        (json!({"grpcWeb": {"allowOrigins": ["*"]}}), "POST", "503"),
     ] {
         let mut site = StoppedSite::new(json!({}), |http| use_middleware(http, old));
         let mut waiting = site.proxy.connect();

@@ -1,6 +1,6 @@
 //! Large uploads that wait for a server.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
@@ -45,7 +45,9 @@ fn waiting_upload_ends_when_its_client_leaves() {
         }
         let client = upload(&proxy);
         client.shutdown(Shutdown::Write).expect("an open connection");
-        std::io::read_to_string(client).expect("the proxy closes the connection");
+        // The proxy resets the connection if it has not read the last bytes yet.
+        let end = std::io::read_to_string(client).map_err(|error| error.kind());
+        assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
     }
 }
 

@@ -106,7 +106,11 @@ fn check(wait: Wait, sites: Vec<Site>) {
         }
         let fresh = Client::new(&proxy, site);
         fresh.send("", "x");
-        let expected = fresh.answer();
+        let mut expected = fresh.answer();
+        // A connection that a TCP router has taken is not handed to the HTTP routers.
+        if site.tcp_port.is_some() && expected == "404" {
+            expected = "no response".to_owned();
+        }
         if found != expected {
             faults.push(format!("{site} got `{found}`, but a new request gets `{expected}`"));
         }

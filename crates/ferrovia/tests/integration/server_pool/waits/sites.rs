@@ -131,7 +131,7 @@ impl Site {
                 "service": name, "mirrors": [{"name": "other", "percent": 100}],
             }}),
             Shape::Nginx => json!({"nginx": {
-                "config": "location / { proxy_pass http://app; }",
+                "config": "server { location / { proxy_pass http://app; } }",
                 "upstreams": [{"address": "http://app", "service": name}],
             }}),
         };
