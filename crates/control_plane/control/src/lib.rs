@@ -22,6 +22,7 @@
 //! - Address lists from files, URLs and hostnames: `address_lists/`
 //! - Health checks: `health/`
 //! - Readiness for `/ping` and the hooks: `readiness.rs`, `control_loop/borrowing.rs`
+//! - Fresh lists of containers for held requests: `control_loop/relists.rs`
 //! - Entry points that a provider requests: `requested_entry_points.rs`;
 //!   `crates/ferrovia/src/server.rs` opens them
 //! - Files and tasks of middlewares: `middleware_file_reload.rs`, `middleware_tasks.rs`
