@@ -53,6 +53,9 @@ pub(crate) fn start(
 pub(crate) fn watch(worker: &Worker, balancer: &LoadBalancer, index: usize, deadline: Instant) {
     let LoadBalancer { pool, transport, servers, .. } = balancer;
     let endpoint = pool.endpoint(index);
+    if configured_pool(&worker.workers, pool.service_name(), endpoint).is_none() {
+        return;
+    }
     let until = CoarseInstant::from_instant(deadline.min(Instant::now() + WATCH_TIME_MAX));
     let answer_time = endpoint.connect_time.hedge_delay();
     if let Some(id) = endpoint.health.reachability.update(|it| it.watch(until, answer_time, now()))
@@ -82,7 +85,7 @@ struct Prober {
     /// Whether a probe is waiting to see what the port does with its connection.
     has_open_probe: Cell<bool>,
     service: Box<str>,
-    /// Set for a watch, which must end as soon as the server has left the active configuration.
+    /// Set for a watch, which follows the active configuration.
     workers: Option<Arc<WorkerPool>>,
 }
 
@@ -118,8 +121,7 @@ impl Prober {
         loop {
             // Each pending probe holds a reference too.
             while probes.try_join_next().is_some() {}
-            let is_removed = Arc::strong_count(&endpoint) <= 1 + probes.len()
-                || self.workers.is_some() && self.current_pool(&endpoint).is_none();
+            let is_removed = Arc::strong_count(&endpoint) <= 1 + probes.len();
             if is_removed || endpoint.overrides.admin_state() == AdminState::Maint {
                 return reachability.reset();
             }
@@ -145,7 +147,8 @@ impl Prober {
         let outcome = if !is_watched {
             self.probe_machine(&endpoint).await
         } else if self.has_open_probe.get()
-            || pool().is_some_and(|pool| pool.awaits_health_check(&endpoint, now()))
+            // Another site may have inherited the address of a server that has left.
+            || pool().is_none_or(|pool| pool.awaits_health_check(&endpoint, now()))
         {
             Some(ProbeOutcome::Inconclusive)
         } else {
@@ -205,10 +208,10 @@ impl Prober {
 
     /// Returns the newest version of the server's pool that this prober can find.
     fn current_pool(&self, endpoint: &Endpoint) -> Option<Arc<ServerPool>> {
-        let Some(workers) = &self.workers else { return self.pool.upgrade() };
-        let snapshot = workers.snapshot.load();
-        let LoadBalancer { pool, servers, .. } = snapshot.load_balancer(&self.service)?;
-        servers.iter().any(|it| it.endpoint.id == endpoint.id).then(|| Arc::clone(pool))
+        match &self.workers {
+            Some(workers) => configured_pool(workers, &self.service, endpoint),
+            None => self.pool.upgrade(),
+        }
     }
 
     /// Returns `true` if a passing probe overrules the passive health check: if only probes have
@@ -244,6 +247,17 @@ impl Prober {
             self.has_marked_down.set(!endpoint.health.is_up(now()));
         }
     }
+}
+
+/// Returns the pool of an HTTP service in the active configuration, if that still has the server.
+fn configured_pool(
+    workers: &WorkerPool,
+    service: &str,
+    endpoint: &Endpoint,
+) -> Option<Arc<ServerPool>> {
+    let snapshot = workers.snapshot.load();
+    let LoadBalancer { pool, servers, .. } = snapshot.load_balancer(service)?;
+    servers.iter().any(|it| it.endpoint.id == endpoint.id).then(|| Arc::clone(pool))
 }
 
 /// Returns the outcome of a probe that has failed to connect, or `None` if it has got no answer.
