@@ -33,9 +33,7 @@ pub fn export(state: &ControlPlaneState, cluster: &Cluster, traffic: &TrafficArc
     handover.insert_section(ADDRESSES_SECTION, &addresses::export(state));
     handover.insert_section(RECORDS_SECTION, &cluster.handover_records());
     handover.insert_section(HEALTH_SECTION, &health::export(&pools, now));
-    // An empty service would be held anew, however long it has been so.
-    let worked = pools.iter().filter(|it| it.balancer.track_record().has_worked());
-    let worked = worked.filter(|it| !it.balancer.is_vacant()).map(|it| &it.name);
+    let worked = pools.iter().filter(|it| it.balancer.hands_over_holding(now)).map(|it| &it.name);
     handover.insert_section(WORKED_SECTION, &Vec::from_iter(worked));
     handover.insert_section(STICK_TABLES_SECTION, &stick_tables::export(&pools, now));
     handover.insert_section(MIDDLEWARES_SECTION, &middlewares::export(state));
@@ -62,7 +60,7 @@ pub fn import(
     }
     let worked: BTreeSet<String> = handover.section(WORKED_SECTION).unwrap_or_default();
     for pool in pools.iter().filter(|pool| worked.contains(&pool.name)) {
-        pool.balancer.track_record().replace_has_worked(true);
+        pool.balancer.track_record().set_has_worked();
     }
     if let Some(section) = handover.section(STICK_TABLES_SECTION) {
         stick_tables::import(&section, &pools, now);

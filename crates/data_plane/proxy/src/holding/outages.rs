@@ -67,15 +67,15 @@ impl Outages {
             return None;
         }
         let mut state = self.lock();
-        pool.track_record().set_is_answering(false);
-        let has_worked = pool.track_record().replace_has_worked(false);
+        let has_worked = pool.track_record().has_worked();
         let began_at = state.vacant_since.remove(service).unwrap_or(began_at);
         let outage = state.find(service).or_else(|| {
             let deadline = has_worked.then(|| deadline_after(began_at, pool)).or(held_until)?;
             self.begin(&mut state, service, deadline)
-        })?;
-        outage.set_has_server(false, Instant::now());
-        Some(outage)
+        });
+        let deadline = outage.as_ref().map(|it| CoarseInstant::from_instant(it.deadline));
+        pool.track_record().record_outage(deadline);
+        outage.inspect(|outage| outage.set_has_server(false, Instant::now()))
     }
 
     /// Records that a server has served a request, which ends the outage of its service.
@@ -87,7 +87,7 @@ impl Outages {
         {
             return;
         }
-        pool.track_record().replace_has_worked(true);
+        pool.track_record().set_has_worked();
         pool.track_record().set_is_answering(true);
         if let Some(outage) = state.by_service.remove(service) {
             outage.end();
@@ -180,7 +180,7 @@ impl State {
     /// Tells a service's new pool if the service has worked before it lost its servers.
     fn pass_on_record(&mut self, service: &str, pool: &ServerPool) {
         if self.vacant_since.contains_key(service) {
-            pool.track_record().replace_has_worked(true);
+            pool.track_record().set_has_worked();
             if !pool.is_vacant() {
                 self.vacant_since.remove(service);
             }

@@ -1,8 +1,8 @@
 //! Whether requests may wait for a pool that has lost its servers. The waiting itself is in
 //! `crates/data_plane/proxy/src/holding/`.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use balance::{CoarseInstant, HealthStatus};
@@ -13,19 +13,25 @@ use crate::Endpoint;
 /// What a service's past says about holding its requests. All versions of a pool share it.
 #[derive(Default)]
 pub struct TrackRecord {
-    has_worked: AtomicBool,
+    /// In milliseconds: 0 before the service has worked, and the maximum until it fails a request.
+    holds_until: AtomicU64,
     is_answering: AtomicBool,
 }
 
 impl TrackRecord {
     /// Returns `true` if the service has served a request, and no request has met an outage since.
     pub fn has_worked(&self) -> bool {
-        self.has_worked.load(Relaxed)
+        self.holds_until.load(Relaxed) == u64::MAX
     }
 
-    /// Sets [`Self::has_worked`], and returns its previous value.
-    pub fn replace_has_worked(&self, has_worked: bool) -> bool {
-        self.has_worked.swap(has_worked, Relaxed)
+    pub fn set_has_worked(&self) {
+        self.holds_until.store(u64::MAX, Relaxed);
+    }
+
+    /// Records that a request has met an outage. `deadline` is `None` if its time is over.
+    pub fn record_outage(&self, deadline: Option<CoarseInstant>) {
+        self.set_is_answering(false);
+        self.holds_until.store(deadline.map_or(0, CoarseInstant::millis_since_origin), Relaxed);
     }
 
     /// Returns `true` if the service has served a request since its last outage began. Its requests
@@ -49,6 +55,15 @@ impl ServerPool {
     #[inline]
     pub fn track_record(&self) -> &TrackRecord {
         &self.policy.track_record
+    }
+
+    /// Returns `true` if another process that takes over now should hold this service's requests.
+    pub fn hands_over_holding(&self, now: CoarseInstant) -> bool {
+        match self.track_record().holds_until.load(Relaxed) {
+            // It may have been vacant for hours.
+            u64::MAX => !self.is_vacant(),
+            deadline => deadline > now.millis_since_origin(),
+        }
     }
 
     /// Returns `true` if the provider lists no server, or only terminating pods.

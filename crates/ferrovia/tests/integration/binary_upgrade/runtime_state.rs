@@ -89,6 +89,32 @@ fn service_that_has_worked_before_an_upgrade_holds_its_first_request_after_it() 
 }
 
 #[test]
+fn upgrade_during_a_restart_keeps_holding_new_requests() {
+    if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
+        return;
+    }
+    let (site, closed) = (Site::prepare(), ReservedPort::reserve().expect("a free port"));
+    write_routes(&site, NO_EFFECT, &format!("servers: [{}]", Upstream::start("a").server(1)));
+    let proxy = site.start();
+    assert!(only_reaches(&site, "a"));
+    let stopped = format!("holdTimeout: 10m, servers: [{{url: 'http://{}'}}]", closed.address());
+    write_routes(&site, NO_EFFECT, &stopped);
+    let await_holds = |count| {
+        eventually_within("a hold", TIMEOUT, || {
+            // The client leaves, so that the old process can exit.
+            let mut client = TcpStream::connect(site.web).expect("a connection");
+            client.write_all(b"GET /x HTTP/1.1\r\nHost: a\r\n\r\n").expect("a request");
+            client.set_read_timeout(Some(Duration::from_millis(200))).expect("a socket option");
+            let _ = client.read(&mut [0]);
+            proxy.read_log().matches("holding its requests").count() >= count
+        });
+    };
+    await_holds(1);
+    replace(&proxy);
+    await_holds(2);
+}
+
+#[test]
 fn unhealthy_server_stays_down_after_an_upgrade_until_its_health_check_passes() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
