@@ -38,58 +38,66 @@ pub enum CheckSignal {
 pub struct Decision {
     pub visitors: VisitorSignal,
     pub check: CheckSignal,
-    /// Set while the site is down.
-    pub failing_since_ms: Option<u64>,
     /// The site may be down, so it must not be reported as recovered.
     pub is_in_doubt: bool,
-    /// Whether a check or a connection has shown the outage. They then also show its end.
-    is_probe_failing: bool,
+    state: State,
     /// Earlier requests belong to an outage that has ended.
     cutoff_ms: u64,
-    /// Until then, failures continue the previous outage at once.
-    relapse_until_ms: u64,
-    /// When visitors last showed an outage, unless one has succeeded since.
-    unresolved_ms: Option<u64>,
-    /// Unset after a restart, while an open alert has an unknown cause.
-    knows_baseline: bool,
+    /// Until then, failures continue the last reported outage at once.
+    relapse_until_ms: Option<u64>,
 }
 
-impl Decision {
-    /// Returns `true` if only visitors show an outage, and many of their pages still work.
-    pub fn is_partial(&self) -> bool {
-        !self.is_probe_failing
-            && matches!(self.visitors, VisitorSignal::Failing { percent: ..TOTAL_PERCENT, .. })
-    }
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    /// Nothing has shown yet what is usual. After a restart with an open alert, a check's 404 may
+    /// be normal, or may be the outage.
+    #[default]
+    Starting,
+    Up,
+    /// A check or a connection shows an outage. It will also show its end.
+    DownByProbe {
+        since_ms: u64,
+    },
+    /// Only visitors show an outage.
+    DownByVisitors {
+        since_ms: u64,
+        last_seen_ms: u64,
+    },
+    /// Visitors no longer show their outage, but none has succeeded since.
+    Unresolved {
+        last_seen_ms: u64,
+    },
 }
 
 pub fn decide(previous: &Decision, mut signals: Signals) -> Decision {
     let now_ms = signals.now_ms;
-    let is_relapse = now_ms < previous.relapse_until_ms;
+    let is_relapse = previous.relapse_until_ms.is_some_and(|until_ms| now_ms < until_ms);
     let check = match weigh_check(&signals) {
         CheckSignal::Retrying if is_relapse => CheckSignal::Failing,
         check => check,
     };
-    let is_probe_failing = signals.is_unreachable || check == CheckSignal::Failing;
-    let mut next = Decision { check, is_probe_failing, ..*previous };
+    let mut next = Decision { check, ..*previous };
 
     // The probe that showed an outage also ends it, with the failed requests that it caused.
-    if previous.is_probe_failing && !is_probe_failing {
+    if matches!(previous.state, State::DownByProbe { .. })
+        && next.probe_failure_ms(&signals).is_none()
+    {
         next.cutoff_ms = now_ms;
-        next.unresolved_ms = None;
     }
     signals.samples.retain(|sample| sample.started_ms >= next.cutoff_ms);
     let context = Context {
         now_ms,
         persistence_ms: if is_relapse { 0 } else { persistence_ms(signals.delay_ms) },
-        was_failing: matches!(previous.visitors, VisitorSignal::Failing { .. }),
+        was_failing: previous.visitor_failure_ms().is_some(),
         has_open_alert: signals.has_open_alert,
         check_succeeds: signals.check_succeeds(),
     };
     next.visitors = weigh(&signals.samples, &context);
 
-    next.update_outage(&signals);
-    next.update_unresolved(now_ms);
-    next.update_baseline(&signals);
+    next.state = next.outage(&signals).unwrap_or_else(|| next.state_without_outage(&signals));
+    if next.failing_since_ms().is_some() && signals.has_open_alert {
+        next.relapse_until_ms = Some(now_ms + persistence_ms(signals.delay_ms));
+    }
     next.is_in_doubt = next.has_doubt(&signals);
     next
 }
@@ -101,53 +109,79 @@ impl Signals {
 }
 
 impl Decision {
-    fn visitors_succeed(&self) -> bool {
-        matches!(self.visitors, VisitorSignal::Working | VisitorSignal::Degraded { .. })
+    /// Returns the start of the outage, while the site is down.
+    pub fn failing_since_ms(&self) -> Option<u64> {
+        match self.state {
+            State::DownByProbe { since_ms } | State::DownByVisitors { since_ms, .. } => {
+                Some(since_ms)
+            }
+            State::Starting | State::Up | State::Unresolved { .. } => None,
+        }
+    }
+
+    /// Returns `true` if only visitors show an outage, and many of their pages still work.
+    pub fn is_partial(&self) -> bool {
+        matches!(self.state, State::DownByVisitors { .. })
+            && matches!(self.visitors, VisitorSignal::Failing { percent: ..TOTAL_PERCENT, .. })
     }
 
     /// An outage starts with its earliest evidence, and keeps that time while any evidence lasts.
-    fn update_outage(&mut self, signals: &Signals) {
-        let by_visitors = match self.visitors {
+    fn outage(&self, signals: &Signals) -> Option<State> {
+        let by_probe = self.probe_failure_ms(signals);
+        let earliest_ms = by_probe.into_iter().chain(self.visitor_failure_ms()).min()?;
+        let since_ms = self.failing_since_ms().unwrap_or(earliest_ms);
+        Some(match by_probe {
+            Some(_) => State::DownByProbe { since_ms },
+            None => State::DownByVisitors { since_ms, last_seen_ms: signals.now_ms },
+        })
+    }
+
+    fn state_without_outage(&self, signals: &Signals) -> State {
+        if matches!(self.visitors, VisitorSignal::Working | VisitorSignal::Degraded { .. }) {
+            return State::Up;
+        }
+        match self.state {
+            State::Up | State::DownByProbe { .. } => State::Up,
+            State::Starting => {
+                let is_checked_while_healthy = signals.check.is_some() && !signals.has_open_alert;
+                let knows_usual_result = signals.check_succeeds() || is_checked_while_healthy;
+                if knows_usual_result { State::Up } else { State::Starting }
+            }
+            // A check that passed throughout an outage says nothing about its end. It ends the
+            // doubt only if no visitor has come for a long time.
+            State::DownByVisitors { last_seen_ms, .. } | State::Unresolved { last_seen_ms } => {
+                let is_outdated = self.check == CheckSignal::Passing
+                    && signals.now_ms > last_seen_ms + UNRESOLVED_TTL_MS;
+                if is_outdated { State::Up } else { State::Unresolved { last_seen_ms } }
+            }
+        }
+    }
+
+    fn probe_failure_ms(&self, signals: &Signals) -> Option<u64> {
+        let failed_check = signals.check.filter(|_| self.check == CheckSignal::Failing);
+        let by_connection = signals.is_unreachable.then_some(signals.now_ms);
+        failed_check.map(|history| history.failing_since_ms).into_iter().chain(by_connection).min()
+    }
+
+    fn visitor_failure_ms(&self) -> Option<u64> {
+        match self.visitors {
             VisitorSignal::Failing { since_ms, .. } => Some(since_ms),
             _ => None,
-        };
-        let failed_check = signals.check.filter(|_| self.check == CheckSignal::Failing);
-        let by_check = failed_check.map(|history| history.failing_since_ms);
-        let by_connection = signals.is_unreachable.then_some(signals.now_ms);
-        let earliest = [by_visitors, by_check, by_connection].into_iter().flatten().min();
-        self.failing_since_ms = earliest.map(|since_ms| self.failing_since_ms.unwrap_or(since_ms));
-        if self.failing_since_ms.is_some() && signals.has_open_alert {
-            self.relapse_until_ms = signals.now_ms + persistence_ms(signals.delay_ms);
         }
-    }
-
-    /// A check that passed throughout an outage says nothing about its end. It ends the doubt only
-    /// if no visitor has come for a long time.
-    fn update_unresolved(&mut self, now_ms: u64) {
-        let is_outdated = self.check == CheckSignal::Passing
-            && self.unresolved_ms.is_some_and(|time_ms| now_ms > time_ms + UNRESOLVED_TTL_MS);
-        if matches!(self.visitors, VisitorSignal::Failing { .. }) {
-            self.unresolved_ms = Some(now_ms);
-        } else if self.visitors_succeed() || is_outdated {
-            self.unresolved_ms = None;
-        }
-    }
-
-    /// After a restart with an open alert, a check's 404 may be usual, or may be the outage.
-    fn update_baseline(&mut self, signals: &Signals) {
-        let is_checked_while_healthy = signals.check.is_some() && !signals.has_open_alert;
-        self.knows_baseline |= self.visitors_succeed()
-            || signals.check_succeeds()
-            || self.failing_since_ms.is_some()
-            || is_checked_while_healthy;
     }
 
     fn has_doubt(&self, signals: &Signals) -> bool {
         let Signals { now_ms, samples, .. } = signals;
         let persistence_ms = persistence_ms(signals.delay_ms);
+        let is_unsettled = match self.state {
+            State::Starting => signals.check.is_some(),
+            State::Up => false,
+            State::DownByProbe { .. } => self.visitor_failure_ms().is_some(),
+            State::DownByVisitors { .. } | State::Unresolved { .. } => true,
+        };
         // After a restart, failures have not had the time to confirm the open alert.
         let is_unconfirmed = signals.has_open_alert
-            && self.relapse_until_ms == 0
+            && self.relapse_until_ms.is_none()
             && samples.iter().any(Sample::is_failure)
             && samples.iter().all(|sample| *now_ms < sample.started_ms + 2 * persistence_ms);
         let has_recent_failure = match self.visitors {
@@ -156,9 +190,7 @@ impl Decision {
             }
             _ => false,
         };
-        let is_check_unclear =
-            self.check == CheckSignal::Retrying || signals.check.is_some() && !self.knows_baseline;
-        self.unresolved_ms.is_some() || is_unconfirmed || has_recent_failure || is_check_unclear
+        is_unsettled || is_unconfirmed || has_recent_failure || self.check == CheckSignal::Retrying
     }
 }
 

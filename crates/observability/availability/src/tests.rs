@@ -57,7 +57,7 @@ fn is_down(phases: &[(u64, &str)]) -> bool {
         decision =
             decide(&decision, Signals { now_ms, delay_ms: 30_000, samples, ..Signals::default() });
     }
-    decision.failing_since_ms.is_some()
+    decision.failing_since_ms().is_some()
 }
 
 const WORKING: (u64, &str) = (20, "1/200 1a200 1b200 1c200");

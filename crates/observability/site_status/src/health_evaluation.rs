@@ -258,7 +258,7 @@ impl<'a> HealthEvaluation<'a> {
         let errors = verdicts.iter().filter(|verdict| verdict.state == State::Error);
         if let Some(error) = errors.min_by_key(|verdict| is_certificate(verdict)) {
             let since = decision
-                .failing_since_ms
+                .failing_since_ms()
                 .map(|time_ms| self.status.probes.visitors.to_instant(time_ms));
             let mut problem = to_problem(error, servers);
             problem.is_certificate = Some(is_certificate(error));

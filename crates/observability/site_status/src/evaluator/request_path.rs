@@ -98,7 +98,7 @@ impl StatusEvaluator<'_> {
         if is_in_maintenance || is_empty || self.has_middleware(router, denies_all) {
             all.iter_mut().for_each(excuse);
         }
-        if let Some(since_ms) = decision.failing_since_ms {
+        if let Some(since_ms) = decision.failing_since_ms() {
             let since = self.probes.visitors.to_wall_time(since_ms, self.now);
             for verdict in all.iter_mut().filter(|verdict| verdict.state == State::Error) {
                 *verdict = Arc::new(Verdict::clone(verdict).with_time(since));
