@@ -1,16 +1,19 @@
 //! Remembers the routes that a part had before one of its Services lost its servers.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use config::decode_dynamic::DecodedConfig;
 use provider_api::{FailedInstance, InstanceFailure};
 
+/// The causes of vacancies. Each has a second cause while its last pods terminate.
+pub(crate) type Vacancies = BTreeMap<String, Option<String>>;
+
 pub(crate) struct Shortages {
     /// A Service is missing, or none of its pods is ready.
     outage: Option<Shortage>,
-    /// One for each Service without pods.
+    /// One for each Service without pods, or with only terminating ones.
     vacancies: Vec<Shortage>,
 }
 
@@ -18,6 +21,8 @@ struct Shortage {
     cause: String,
     /// What is true of a vacancy that has got its first pods.
     later_cause: Option<String>,
+    /// What is true of a vacancy until its last pod has gone.
+    termination: Option<String>,
     since: SystemTime,
     /// Without `allowEmptyServices`, a shortage removes routers. This content still has them.
     content_before: Option<Arc<DecodedConfig>>,
@@ -25,14 +30,16 @@ struct Shortage {
 
 impl Shortages {
     /// Takes the causes.
-    pub(crate) fn new(outage: Option<String>, vacancies: BTreeSet<String>) -> Self {
-        let new = |cause| Shortage {
+    pub(crate) fn new(outage: Option<String>, vacancies: Vacancies) -> Self {
+        let new = |(cause, termination)| Shortage {
             cause,
+            termination,
             later_cause: None,
             since: SystemTime::now(),
             content_before: None,
         };
-        Self { outage: outage.map(new), vacancies: vacancies.into_iter().map(new).collect() }
+        let outage = outage.map(|cause| new((cause, None)));
+        Self { outage, vacancies: vacancies.into_iter().map(new).collect() }
     }
 
     /// Continues the shortages of the previous translation. Returns `true` if a cause has changed.
@@ -46,11 +53,15 @@ impl Shortages {
         let later_cause = self.outage.as_ref().map(|it| it.cause.clone());
         for earlier in previous.vacancies.drain(..) {
             match self.vacancies.iter_mut().find(|it| it.cause == earlier.cause) {
-                Some(vacancy) => *vacancy = Shortage { later_cause: None, ..earlier },
+                Some(vacancy) => {
+                    (vacancy.since, vacancy.content_before) =
+                        (earlier.since, earlier.content_before);
+                }
                 // The first pods after a vacancy are not ready yet, so the routers are still missing.
                 // That is no error, because they may have been scaled up from zero.
                 None if later_cause.is_some() => {
-                    self.vacancies.push(Shortage { later_cause: later_cause.clone(), ..earlier });
+                    let later_cause = later_cause.clone();
+                    self.vacancies.push(Shortage { later_cause, termination: None, ..earlier });
                 }
                 None => {}
             }
@@ -63,13 +74,20 @@ impl Shortages {
         name: &str,
         content: &Arc<DecodedConfig>,
     ) -> impl Iterator<Item = FailedInstance> {
-        let outage = self.outage.iter().map(|it| (it, InstanceFailure::WholeService));
-        let vacancies = self.vacancies.iter().map(|it| (it, InstanceFailure::Unexplained));
-        outage.chain(vacancies).map(move |(shortage, kind)| {
-            let Shortage { cause, later_cause, since, content_before } = shortage;
+        let outage = self.outage.iter().map(|it| (it, &it.cause, InstanceFailure::WholeService));
+        let vacancies = self.vacancies.iter().map(|it| {
+            (it, it.later_cause.as_ref().unwrap_or(&it.cause), InstanceFailure::Unexplained)
+        });
+        // Scaling to zero terminates a pod, and so does a dead node. Only its removal ends an alert.
+        let terminations = self
+            .vacancies
+            .iter()
+            .filter_map(|it| Some((it, it.termination.as_ref()?, InstanceFailure::Unconfirmed)));
+        outage.chain(vacancies).chain(terminations).map(move |(shortage, cause, kind)| {
+            let Shortage { since, content_before, .. } = shortage;
             FailedInstance {
                 name: name.to_owned(),
-                cause: later_cause.as_ref().unwrap_or(cause).clone(),
+                cause: cause.clone(),
                 content: Arc::clone(content_before.as_ref().unwrap_or(content)),
                 kind,
                 gone_since: (kind == InstanceFailure::Unexplained).then_some(*since),
@@ -77,8 +95,9 @@ impl Shortages {
         })
     }
 
-    fn causes(&self) -> impl Iterator<Item = &str> {
-        self.outage.iter().chain(&self.vacancies).map(|it| it.cause.as_str())
+    fn causes(&self) -> impl Iterator<Item = &String> {
+        let all = self.outage.iter().chain(&self.vacancies);
+        all.flat_map(|it| std::iter::once(&it.cause).chain(&it.termination))
     }
 }
 
@@ -88,8 +107,9 @@ mod tests {
 
     #[test]
     fn each_vacancy_keeps_the_routes_from_before_its_own_start() {
-        let vacant =
-            |names: &[&str]| Shortages::new(None, names.iter().map(|it| it.to_string()).collect());
+        let vacant = |names: &[&str]| {
+            Shortages::new(None, names.iter().map(|it| (it.to_string(), None)).collect())
+        };
         let [all, fewer, none] = [(); 3].map(|()| Arc::new(DecodedConfig::default()));
         let (mut first, mut second) = (vacant(&["b"]), vacant(&["a", "b"]));
         assert!(first.follow(&mut vacant(&[]), &all) && second.follow(&mut first, &fewer));
@@ -97,7 +117,7 @@ mod tests {
         assert!(Arc::ptr_eq(&found[0].content, &fewer) && Arc::ptr_eq(&found[1].content, &all));
 
         let mut third =
-            Shortages::new(Some("unready".to_owned()), BTreeSet::from(["a".to_owned()]));
+            Shortages::new(Some("unready".to_owned()), Vacancies::from([("a".to_owned(), None)]));
         third.follow(&mut second, &none);
         let started = third.failed_instances("ingress", &none).last().expect("a vacancy");
         assert!(started.cause == "unready" && Arc::ptr_eq(&started.content, &all));

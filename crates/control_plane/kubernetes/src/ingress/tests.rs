@@ -3,6 +3,8 @@
 use config::decode_dynamic::DecodedConfig;
 use config::dynamic::{ApiOrder, HttpConfiguration, Router};
 
+use provider_api::InstanceFailure;
+
 use super::*;
 use crate::object_store::{ClusterState, DependencySet, ObjectChange};
 use crate::translator::{CLOSED, TranslationCache, with_closed_routers};
@@ -272,17 +274,20 @@ fn unready_pod_is_a_failure_but_scaling_to_zero_is_only_unexplained() {
         set(Kind::Service, json!({"spec": {"ports": [{"port": 80}]}})),
     ]);
     let pod = |ready| json!([{"addresses": ["10.0.0.1"], "conditions": {"ready": ready, "serving": ready}}]);
+    let mut terminating = pod(false);
+    terminating[0]["conditions"]["terminating"] = true.into();
     for (endpoints, expected) in [
-        (pod(true), None),
-        (pod(false), Some(provider_api::InstanceFailure::WholeService)),
-        (json!([]), Some(provider_api::InstanceFailure::Unexplained)),
+        (pod(true), &[][..]),
+        (pod(false), &[InstanceFailure::WholeService]),
+        (terminating, &[InstanceFailure::Unexplained, InstanceFailure::Unconfirmed]),
+        (json!([]), &[InstanceFailure::Unexplained]),
     ] {
         let slice = json!({"ports": [{"port": 80}], "endpoints": endpoints});
         let touched = cluster.apply([set(Kind::EndpointSlice, slice)]);
         parts.refresh(&cluster, &touched);
         let failed = parts.failed_instances();
         let found = failed.iter().map(|it| (it.kind, it.content.configuration.http.routers.len()));
-        assert_eq!(Vec::from_iter(found), Vec::from_iter(expected.map(|kind| (kind, 1))));
+        assert_eq!(Vec::from_iter(found), Vec::from_iter(expected.iter().map(|kind| (*kind, 1))));
     }
 }
 

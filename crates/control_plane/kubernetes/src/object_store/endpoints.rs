@@ -188,14 +188,18 @@ impl<'a> ClusterView<'a> {
             let mut pods = self
                 .endpoint_slices(namespace, name)
                 .into_iter()
-                .flat_map(|slice| slice.endpoints());
+                .flat_map(|slice| slice.endpoints())
+                .peekable();
+            let has_pods = pods.peek().is_some();
             if pods.any(|pod| !pod.conditions.is_terminating()) {
                 self.outage
                     .set(Some(format!("No pod of the Service `{namespace}/{name}` is ready.")));
             } else {
-                self.vacancies
-                    .borrow_mut()
-                    .insert(format!("The Service `{namespace}/{name}` has no endpoints."));
+                let cause = format!("The Service `{namespace}/{name}` has no endpoints.");
+                let termination = has_pods.then(|| {
+                    format!("The last pod of the Service `{namespace}/{name}` is terminating.")
+                });
+                self.vacancies.borrow_mut().insert(cause, termination);
             }
         }
         if servers.is_empty() && self.is_partial() {

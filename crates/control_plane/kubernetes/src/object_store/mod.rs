@@ -10,7 +10,7 @@ mod service;
 mod service_annotations;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(crate) use self::secrets::{
 };
 pub(crate) use self::service::{EndpointSlice, Service, ServicePort, ServicePortRef};
 pub(crate) use self::service_annotations::BalancerOptions;
-use crate::shortages::Shortages;
+use crate::shortages::{Shortages, Vacancies};
 
 /// All objects of the kinds that a provider watches.
 #[derive(Default)]
@@ -139,7 +139,7 @@ pub(crate) struct ClusterView<'a> {
     /// Why a Service that was looked up has no servers, unless it has no pods.
     outage: Cell<Option<String>>,
     /// Names those without pods. They may have been scaled to zero, or evicted.
-    vacancies: RefCell<BTreeSet<String>>,
+    vacancies: RefCell<Vacancies>,
 }
 
 impl<'a> ClusterView<'a> {
