@@ -46,7 +46,7 @@ impl Silence {
         // A user waits for a page in a browser, so that is no long poll.
         let may_renew_poll = !visit.is_interactive() && !self.remember_call(visit, history);
         let class = match (may_renew_poll, history) {
-            (false, _) => Class::Regression,
+            (false, _) | (true, UrlHistory::Reliable) => Class::Regression,
             // A program that calls a hung API repeats its URLs too, but a site has few long polls.
             (true, UrlHistory::Prompt) => Class::Suspect,
             (true, UrlHistory::Unknown | UrlHistory::MayBeSlow) => return None,

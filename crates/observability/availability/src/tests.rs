@@ -181,6 +181,17 @@ fn hung_api_is_an_outage_although_one_caller_repeats_its_urls() {
 }
 
 #[test]
+fn api_with_one_url_and_one_caller_is_down_when_it_hangs() {
+    let hang = (60, "1a?");
+    assert!(is_down(&[(40, "1a200"), (12, ""), hang]));
+    assert!(!is_down(&[(40, "1a200"), (12, ""), hang, (2, "1a200")]));
+    // A long poll has been quick only a few times, or has been slow too, or has pages beside it.
+    assert!(!is_down(&[(10, "1a200"), (12, ""), hang]));
+    assert!(!is_down(&[(20, ""), (2, "1a~"), (40, "1a200"), (12, ""), hang]));
+    assert!(!is_down(&[(40, "1a200"), (12, ""), (600, "1a? 1b200")]));
+}
+
+#[test]
 fn site_stays_up_while_one_of_two_servers_hangs() {
     let working = (20, "1a200 2b200 >3a200 >4b200");
     for hung in ["1a200 2b200 >*a? >*b?", "1a200 2b200 >*a_ >*b_"] {

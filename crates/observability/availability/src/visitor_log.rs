@@ -94,12 +94,14 @@ pub(crate) enum Class {
 }
 
 /// How the URLs of a pattern have responded so far.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum UrlHistory {
     Unknown,
     /// They have responded only once or twice, or have lately been slow, like a long poll or a report.
     MayBeSlow,
     Prompt,
+    /// They have been prompt more often in a row than a long poll is by chance.
+    Reliable,
 }
 
 #[derive(Default)]
@@ -117,8 +119,9 @@ struct KnownPage {
     pattern: u32,
     shape: u32,
     is_home: bool,
-    /// The timely responses in a row that it still needs to count as prompt.
-    responses_due: u8,
+    /// Its timely responses in a row.
+    prompt_count: u8,
+    has_been_slow: bool,
 }
 
 impl VisitorLog {
@@ -197,7 +200,7 @@ impl VisitorLog {
     }
 
     fn is_overdue(&self, visit: &SampledRequest) -> bool {
-        visit.has_waited(SLOW_MS) && self.history(&visit.request) == UrlHistory::Prompt
+        visit.has_waited(SLOW_MS) && self.history(&visit.request) >= UrlHistory::Prompt
     }
 
     /// Returns `None` if the request shows nothing. A late response is a success.
@@ -229,9 +232,12 @@ impl VisitorLog {
     }
 
     fn history(&self, request: &VisitRequest) -> UrlHistory {
-        match self.pages.iter().find(|page| page.pattern == request.pattern) {
+        let page = self.pages.iter().find(|page| page.pattern == request.pattern);
+        match page.map(|page| (page.prompt_count, page.has_been_slow)) {
             None => UrlHistory::Unknown,
-            Some(KnownPage { responses_due: 0, .. }) => UrlHistory::Prompt,
+            Some((..PROMPT_RESPONSES_AFTER_SLOW, true)) => UrlHistory::MayBeSlow,
+            Some((RELIABLE_RESPONSES_MIN.., _)) => UrlHistory::Reliable,
+            Some((PROMPT_RESPONSES_MIN.., _)) => UrlHistory::Prompt,
             Some(_) => UrlHistory::MayBeSlow,
         }
     }
@@ -246,15 +252,15 @@ impl VisitorLog {
     fn remember_page(&mut self, visit: &SampledRequest) {
         let VisitRequest { pattern, shape, is_home, .. } = visit.request;
         let earlier = self.pages.extract_if(.., |page| page.pattern == pattern).next();
-        let responses_due = if visit.has_waited(SLOW_MS) {
-            PROMPT_RESPONSES_AFTER_SLOW
-        } else {
-            earlier.map_or(PROMPT_RESPONSES_MIN, |page| page.responses_due).saturating_sub(1)
+        let (prompt_count, has_been_slow) = match earlier {
+            _ if visit.has_waited(SLOW_MS) => (0, true),
+            Some(page) => (page.prompt_count.saturating_add(1), page.has_been_slow),
+            None => (1, false),
         };
         if self.pages.len() == PAGES_MAX {
             self.pages.remove(0);
         }
-        self.pages.push(KnownPage { pattern, shape, is_home, responses_due });
+        self.pages.push(KnownPage { pattern, shape, is_home, prompt_count, has_been_slow });
     }
 }
 
@@ -286,6 +292,7 @@ const SLOW_MS: u64 = 10_000;
 const HANG_MS: u64 = 65_000;
 /// The first responses of a long poll may be quick by chance.
 const PROMPT_RESPONSES_MIN: u8 = 3;
+const RELIABLE_RESPONSES_MIN: u8 = 16;
 /// A busy long poll rarely has so many, and an API soon has them again after an outage.
 const PROMPT_RESPONSES_AFTER_SLOW: u8 = 50;
 const RETENTION_MS: u64 = 90_000;
