@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use exchange::{Exchange, FailureSide, Response};
+use exchange::{Exchange, FailureSide, ProxyError, Response};
 use http::HeaderValue;
 use routing::layer4::TcpRoute;
 use routing::{Endpoint, Route};
@@ -19,6 +19,7 @@ use telemetry::visits::{
     ActiveVisit, SampleKind, VisitRequest, VisitResult, VisitSampler, VisitSubject, hash_host,
 };
 
+use crate::http::request_origin::Downstream;
 use crate::observe::transfer_stats::TransferStats;
 use crate::worker::Worker;
 
@@ -112,13 +113,20 @@ pub(crate) enum Responder<'a> {
 
 /// Notes the result of the request phases, before an error page or a stale response hides it.
 #[cold]
-pub(crate) fn record_attempt(exchange: &mut Exchange, responder: Responder<'_>) {
+pub(crate) fn record_attempt(
+    exchange: &mut Exchange,
+    responder: Responder<'_>,
+    downstream: &Downstream<'_>,
+) {
     let Exchange { response, failure, record, .. } = exchange;
     let Some(active) = &mut record.visit else { return };
     let status = response.status.as_u16();
     active.result = match (failure, responder) {
         (Some(failure), _) if failure.reason == ReasonCode::ClientGone => VisitResult::Abandoned,
         (Some(failure), _) if failure.side() == FailureSide::Client => VisitResult::Inconclusive,
+        (Some(failure), _) if is_client_late(failure, active.visit.started_at, downstream) => {
+            VisitResult::Inconclusive
+        }
         (Some(failure), _) => VisitResult::ProxyError(failure.reason),
         (None, Responder::Middleware(name)) if active.has_failed_dependency.get() => {
             VisitResult::DependencyFailed(Arc::clone(name))
@@ -138,6 +146,23 @@ pub(crate) fn record_attempt(exchange: &mut Exchange, responder: Responder<'_>) 
         (None, Responder::Local) if active.result == VisitResult::Upstream(status) => return,
         (None, Responder::Local) => VisitResult::Local(status),
     };
+}
+
+/// Returns `true` if a slow upload has caused a timeout, whether ours or the server's.
+fn is_client_late(failure: &ProxyError, started_at: Instant, downstream: &Downstream<'_>) -> bool {
+    let waiting_since = downstream.client.and_then(|client| client.upload_wait().since());
+    match failure.reason {
+        // These include the upload, which may have left the server little time.
+        ReasonCode::RouterTimeout | ReasonCode::AttemptTimeout => {
+            waiting_since.is_some() || downstream.upload_wait() > started_at.elapsed() / 2
+        }
+        ReasonCode::ResponseHeaderTimeout | ReasonCode::UpstreamReadTimeout => {
+            waiting_since.is_some()
+        }
+        _ => {
+            failure.is_connection_lost() && waiting_since.is_some_and(|it| it.elapsed() > STALL_MIN)
+        }
+    }
 }
 
 /// Publishes the result. Returns the visit if the response body may still change it.

@@ -214,7 +214,6 @@ impl VisitorLog {
         };
         let class = match outcome {
             Outcome::Undelivered => Class::Regression,
-            Outcome::TimedOut if request.may_wait => return None,
             Outcome::Status(500..) | Outcome::Cut | Outcome::TimedOut => failure,
             Outcome::Abandoned if visit.is_given_up() && self.expects_response(visit) => {
                 Class::Regression

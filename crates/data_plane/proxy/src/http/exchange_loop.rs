@@ -154,7 +154,7 @@ impl<'s> ExchangeDriver<'s> {
                 self.report_to_caches(exchange);
             }
             if exchange.record.visit.is_some() {
-                visits::record_attempt(exchange, self.responder());
+                visits::record_attempt(exchange, self.responder(), &self.downstream);
             }
             prepend_sticky_cookies(&mut exchange.response, &self.chain.sticky_cookies);
             self.downstream.advertise_http3(&mut exchange.response);

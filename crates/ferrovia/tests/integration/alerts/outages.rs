@@ -116,6 +116,46 @@ fn waiting_visitors_start_a_check_and_only_its_timeouts_raise_an_alert() {
 }
 
 #[test]
+fn timeouts_are_failures_of_any_request_unless_its_client_is_slow() {
+    let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
+    let stall = MockReply { action: Some(ReplyAction::Stall), ..MockReply::default() };
+    let spec = UpstreamSpec { reply: vec![stall], ..UpstreamSpec::default() };
+    let app = MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an upstream");
+    let node = Node::start(&upstream, webhook(&hook), json!({"siteChecks": {"sites": "none"}}));
+    let routes = "
+http:
+  routers:
+    upload: {rule: Host(`upload`), service: limited}
+    stream: {rule: Host(`stream`), service: limited}
+    slow: {rule: Host(`slow`), service: unlimited, respondingTimeouts: {writeTimeout: 300ms}}
+  serversTransports: {limited: {forwardingTimeouts: {responseHeaderTimeout: 300ms}}}
+  services:
+    limited: {loadBalancer: {servers: [{url: 'http://APP'}], serversTransport: limited}}
+    unlimited: {loadBalancer: {servers: [{url: 'http://APP'}]}}
+";
+    node.directory.replace("dynamic/more.yml", routes.replace("APP", &app.address().to_string()));
+    node.wait_for("/api/rawdata", "upload@file");
+    let requests = [
+        "Host: slow\r\nContent-Length: 100\r\n\r\nincomplete".to_owned(),
+        format!("Host: upload\r\nContent-Length: 20000\r\n\r\n{}", "x".repeat(20_000)),
+        "Host: stream\r\nAccept: text/event-stream\r\nContent-Length: 0\r\n\r\n".to_owned(),
+    ];
+    eventually_within("both outages are reported", Duration::from_secs(60), || {
+        for request in &requests {
+            let mut visitor = TcpStream::connect(node.ports[0].address()).expect("a connection");
+            visitor
+                .write_all(format!("POST /jobs HTTP/1.1\r\n{request}").as_bytes())
+                .expect("a request");
+            let mut status_line = [0; 12];
+            visitor.read_exact(&mut status_line).expect("a response");
+            assert_eq!(&status_line, b"HTTP/1.1 504");
+        }
+        hook.has_received("Site upload is down") && hook.has_received("Site stream is down")
+    });
+    assert_eq!(hook.alerts().len(), 2, "{:?}", hook.alerts());
+}
+
+#[test]
 fn invalid_settings_are_rejected_and_valid_ones_survive_a_restart() {
     let upstream = HttpReceiver::start();
     let mut node = Node::start(&upstream, json!({}), json!({"siteChecks": null}));
