@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::exchange::{
-    ClientConnectionInfo, Exchange, LocalFuture, MiddlewareFlow, MiddlewarePhases, PreviewOutcome,
-    ProxyError, Request, Response, Stage, StageState,
+    Body, BodyError, BodyFrame, ClientConnectionInfo, Exchange, LocalFuture, MiddlewareFlow,
+    MiddlewarePhases, PreviewOutcome, ProxyError, Request, Response, Stage, StageState,
 };
 use config::dynamic::SiteCheckMode;
 use futures_util::future::{join, join_all};
@@ -306,19 +306,28 @@ impl<'a> CheckWalk<'a> {
             progress: AttemptProgress::default(),
         };
         let mut response = self.with_deadline(forward(&attempt, &mut request)).await??;
-        let body = response.body.take();
-        // A body of unknown length may be an event stream.
+        let (body, is_page) = (response.body.take(), response.headers.has_media_type("text/html"));
+        let unfinished = |error: ProxyError| {
+            error.with_detail(format!("the response did not end within {:?}", self.check.timeout))
+        };
         let result = match body.length() {
-            Some(_) => Some(self.with_deadline(body.buffer(BODY_BYTES_MAX)).await?),
+            _ if is_page => {
+                self.with_deadline(discard(body, PAGE_BYTES_MAX)).await.map_err(unfinished)?
+            }
+            Some(..=BODY_BYTES_MAX) => {
+                self.with_deadline(discard(body, BODY_BYTES_MAX)).await.map_err(unfinished)?
+            }
+            // A download.
+            Some(_) => Ok(()),
+            // It may be an event stream, which never ends.
             None => {
                 let deadline = self.deadline.min(Instant::now() + STREAM_WAIT);
-                timeout_at(deadline, body.buffer(BODY_BYTES_MAX)).await.ok()
+                timeout_at(deadline, discard(body, BODY_BYTES_MAX)).await.unwrap_or(Ok(()))
             }
         };
-        match result {
-            Some(Err(_)) => Err(ProxyError::after_sending(ReasonCode::UpstreamCutBody)),
-            _ => Ok(response),
-        }
+        result
+            .map(|()| response)
+            .map_err(|_| ProxyError::after_sending(ReasonCode::UpstreamCutBody))
     }
 
     async fn with_deadline<T>(self, work: impl Future<Output = T>) -> Result<T, ProxyError> {
@@ -356,6 +365,19 @@ impl<'a> CheckWalk<'a> {
     }
 }
 
+/// Reads a body to its end, or until it exceeds `bytes_max`.
+async fn discard(mut body: Body, bytes_max: u64) -> Result<(), BodyError> {
+    let mut length = 0;
+    while length <= bytes_max
+        && let Some(frame) = body.next_frame().await
+    {
+        if let BodyFrame::Data(data) = frame? {
+            length += data.len() as u64;
+        }
+    }
+    Ok(())
+}
+
 fn copy(request: &Request) -> Request {
     Request { body: request.body.clone_buffered(), ..request.clone_head() }
 }
@@ -381,5 +403,7 @@ const CLIENT_PORT: u16 = 49_152;
 const HOPS_MAX: usize = 128;
 /// Servers per check. Of more, each check takes a random sample.
 const SERVERS_MAX: usize = 32;
+const PAGE_BYTES_MAX: u64 = 1 << 20;
+/// For a response that is no HTML page.
 const BODY_BYTES_MAX: u64 = 64 << 10;
 const STREAM_WAIT: Duration = Duration::from_millis(500);

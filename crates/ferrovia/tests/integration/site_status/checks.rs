@@ -1,5 +1,7 @@
 //! Site checks on the real request path, and access according to the router that wins.
 
+use testkit::upstream::MockReply;
+
 use super::*;
 
 const MISLEADING: &str = r#"
@@ -154,6 +156,33 @@ http:
     fixture.proxy.wait_for_config(&["dotted@file"], &[]);
     assert_eq!(fixture.check("kim.localhost").1["request"]["code"], "route-shadowed");
     assert_eq!(fixture.code("stopped.localhost"), "upstream-unchecked");
+}
+
+#[test]
+fn check_reads_a_page_to_its_end_but_waits_for_no_stream() {
+    let app = MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default())
+        .expect("an upstream");
+    let routes = json!({"http": {
+        "routers": {"r": {"rule": "Host(`shop.localhost`)", "service": "s"}},
+        "services": {"s": {"loadBalancer": {"servers": [{"url": format!("http://{}", app.address())}]}}},
+    }});
+    let check = |media_type: &str, framing: &str, body: &str, expected: &str| {
+        let raw =
+            format!("HTTP/1.1 200 OK\r\nContent-Type: {media_type}\r\n{framing}\r\n\r\n{body}");
+        app.set_reply_override(Some(MockReply { raw: Some(raw), ..MockReply::default() }));
+        let timeout = if expected == UNFINISHED { "1s" } else { "20s" };
+        let builder = ferrovia().settings(json!({"siteChecks": {"timeout": timeout}}));
+        let proxy = builder.api(json!({"token": "s3cret"})).routes(&routes.to_string()).start();
+        let (_, site) = post(proxy.api(), "sites/shop.localhost/check", &json!({}));
+        assert!(site["request"]["cause"].to_string().contains(expected), "{framing}: {site}");
+    };
+    const UNFINISHED: &str = "did not end within 1s";
+    let (chunked, long) = ("Transfer-Encoding: chunked", "Content-Length: 2000000");
+    check("text/html; charset=utf-8", chunked, "3\r\n<p>\r\n", UNFINISHED);
+    check("text/html", long, &"x".repeat(100_000), UNFINISHED);
+    check("text/html", chunked, "3\r\n<p>\r\n0\r\n\r\n", "status 200");
+    check("text/html", long, &"x".repeat(1_100_000), "status 200");
+    check("application/x-ndjson", chunked, "3\r\n{}\n\r\n", "status 200");
 }
 
 #[test]
