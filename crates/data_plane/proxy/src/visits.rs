@@ -184,17 +184,21 @@ pub(crate) fn record_head(
 pub(crate) fn record_body(active: &ActiveVisit, transfer: &TransferStats) {
     // Socket buffers take this much, so the client has not held the body up.
     let has_stalled = transfer.sent_bytes.get()
-        < active.body_length.unwrap_or(0).min(SMALL_BODY_BYTES_MAX)
+        < active.body_length.unwrap_or(u64::MAX).min(SMALL_BODY_BYTES_MAX)
         && active.visit.head.get().is_some_and(|(time, _)| time.elapsed() > STALL_MIN);
-    let failure = match transfer.abort_reason.get() {
-        Some(reason @ (ReasonCode::UpstreamCutBody | ReasonCode::UpstreamReadTimeout)) => {
-            Some(VisitResult::ProxyError(reason))
-        }
-        Some(ReasonCode::ClientGone) if has_stalled => {
-            Some(VisitResult::ProxyError(ReasonCode::UpstreamCutBody))
-        }
-        _ => grpc_failure(transfer.grpc_status.borrow().as_ref()),
-    };
+    let failure =
+        match transfer.abort_reason.get() {
+            Some(reason @ (ReasonCode::UpstreamCutBody | ReasonCode::UpstreamReadTimeout)) => {
+                Some(VisitResult::ProxyError(reason))
+            }
+            Some(
+                ReasonCode::ClientGone | ReasonCode::RouterTimeout | ReasonCode::AttemptTimeout,
+            ) if has_stalled => match active.body_length {
+                Some(_) => Some(VisitResult::ProxyError(ReasonCode::UpstreamCutBody)),
+                None => active.visit.request.is_navigation.then_some(VisitResult::Abandoned),
+            },
+            _ => grpc_failure(transfer.grpc_status.borrow().as_ref()),
+        };
     if let Some(failure) = failure {
         active.publish_late_failure(&failure);
     }

@@ -7,7 +7,8 @@ use super::*;
 /// site is down at the end.
 ///
 /// A request is a client, a URL (uppercase for an asset), and a status, or `?` if it is abandoned
-/// after 12 seconds, or `~` if it then succeeds, or `_` if it waits for good. The URL `*` is always
+/// after 12 seconds, or `~` if it then succeeds, or `_` if it waits for good, or `!` if its
+/// body stalls. The URL `*` is always
 /// new, and so is `+`, which has another shape. The client `*` is always new too. A request that
 /// begins with `>` goes to the second server.
 fn is_down(phases: &[(u64, &str)]) -> bool {
@@ -35,8 +36,10 @@ fn is_down(phases: &[(u64, &str)]) -> bool {
                 is_auxiliary: name.is_ascii_uppercase(),
                 ..VisitRequest::default()
             };
-            let outcome =
-                word[2..].replace('~', "200").parse().map_or(Outcome::Abandoned, Outcome::Status);
+            let outcome = match &word[2..] {
+                "!" => Outcome::Stalled,
+                end => end.replace('~', "200").parse().map_or(Outcome::Abandoned, Outcome::Status),
+            };
             let started_ms = now_ms - if word.ends_with(['?', '~']) { 12_000 } else { 0 };
             let visit = SampledRequest {
                 request,
@@ -189,6 +192,12 @@ fn api_with_one_url_and_one_caller_is_down_when_it_hangs() {
     assert!(!is_down(&[(10, "1a200"), (12, ""), hang]));
     assert!(!is_down(&[(20, ""), (2, "1a~"), (40, "1a200"), (12, ""), hang]));
     assert!(!is_down(&[(40, "1a200"), (12, ""), (600, "1a? 1b200")]));
+}
+
+#[test]
+fn stalled_pages_are_an_outage_only_if_they_have_ended_before() {
+    assert!(is_down(&[WORKING, (40, "1/! 2a! 3b!")]));
+    assert!(!is_down(&[WORKING, (600, "1x! 2y! 3z!")]));
 }
 
 #[test]

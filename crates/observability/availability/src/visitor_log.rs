@@ -60,6 +60,8 @@ pub enum Outcome {
     Undelivered,
     TimedOut,
     Abandoned,
+    /// A page of unknown length began, and had not ended when its client or a timeout gave up.
+    Stalled,
     Waiting,
 }
 
@@ -218,7 +220,9 @@ impl VisitorLog {
             Outcome::Abandoned if visit.is_given_up() && self.expects_response(visit) => {
                 Class::Regression
             }
-            Outcome::Abandoned | Outcome::Waiting => return None,
+            // A page that has never ended may be an endless stream.
+            Outcome::Stalled if is_known => Class::Regression,
+            Outcome::Abandoned | Outcome::Stalled | Outcome::Waiting => return None,
             Outcome::Status(400 | 404 | 421) if request.is_home && is_known => failure,
             // Plain HTTP on a TLS port, or a hostname that the application does not know.
             Outcome::Status(400 | 421) if request.is_navigation && !self.has_served() => failure,

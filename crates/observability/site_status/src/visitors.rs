@@ -224,7 +224,11 @@ impl Visitors {
             let result = visit.late_failure.get().unwrap_or(head);
             missed.record(state, &visit, result, self.to_ms(*time));
             details.is_in_maintenance = is_maintenance_page(state, result);
-            let Some(outcome) = to_outcome(state, &visit.subject, result) else { continue };
+            let outcome = match visit.late_failure.get() {
+                Some(VisitResult::Abandoned) => Some(Outcome::Stalled),
+                _ => to_outcome(state, &visit.subject, result),
+            };
+            let Some(outcome) = outcome else { continue };
             let mut sampled = self.to_sampled(&visit, outcome, *time);
             if matches!(visit.subject, VisitSubject::TcpService(_)) && outcome == Outcome::Cut {
                 // Some protocols have no responses, and others ignore the data of scanners.

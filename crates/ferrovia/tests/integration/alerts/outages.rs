@@ -156,6 +156,33 @@ http:
 }
 
 #[test]
+fn streamed_page_that_stalls_is_an_outage_without_a_check() {
+    let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
+    let app = MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default())
+        .expect("an upstream");
+    let node = Node::start(&upstream, webhook(&hook), json!({"siteChecks": {"sites": "none"}}));
+    let routes = json!({"http": {
+        "routers": {"app": {"rule": "Host(`app`)", "service": "app"}},
+        "services": {"app": {"loadBalancer": {"servers": [{"url": format!("http://{}", app.address())}]}}},
+    }});
+    node.directory.replace("dynamic/more.yml", routes.to_string());
+    let web = node.ports[0].address();
+    eventually("the application serves", || get(web, "app", "/").0 == "200");
+
+    let raw = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n<p>\r\n".to_owned();
+    app.set_reply_override(Some(MockReply { raw: Some(raw), ..MockReply::default() }));
+    eventually_within("the alert", Duration::from_secs(60), || {
+        let mut visitor = TcpStream::connect(web).expect("a connection");
+        visitor.set_read_timeout(Some(Duration::from_secs(2))).expect("a timeout");
+        visitor
+            .write_all(b"GET / HTTP/1.1\r\nHost: app\r\nAccept: text/html\r\n\r\n")
+            .expect("a request");
+        assert!(visitor.read_to_end(&mut Vec::new()).is_err());
+        hook.has_received("Site app is down")
+    });
+}
+
+#[test]
 fn invalid_settings_are_rejected_and_valid_ones_survive_a_restart() {
     let upstream = HttpReceiver::start();
     let mut node = Node::start(&upstream, json!({}), json!({"siteChecks": null}));
