@@ -9,12 +9,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use balance::effective_status;
 use exchange::{Exchange, FailureSide, ProxyError, Response};
-use http::HeaderValue;
 use routing::layer4::TcpRoute;
 use routing::{Endpoint, Route};
 use telemetry::ReasonCode;
-use telemetry::metrics::{ProtocolLabel, grpc_code};
+use telemetry::metrics::ProtocolLabel;
 use telemetry::visits::{
     ActiveVisit, SampleKind, VisitRequest, VisitResult, VisitSampler, VisitSubject, hash_host,
 };
@@ -132,8 +132,9 @@ pub(crate) fn record_attempt(
             VisitResult::DependencyFailed(Arc::clone(name))
         }
         (None, Responder::Middleware(name)) => VisitResult::Middleware(Arc::clone(name), status),
-        (None, Responder::Upstream) => grpc_failure(response.headers.get("grpc-status"))
-            .unwrap_or(VisitResult::Upstream(status)),
+        (None, Responder::Upstream) => {
+            VisitResult::Upstream(effective_status(status, response.headers.get("grpc-status")))
+        }
         // The service that has responded decides whether its own status is intended.
         (None, Responder::Local)
             if let Some(reason) = record.reason
@@ -197,16 +198,14 @@ pub(crate) fn record_body(active: &ActiveVisit, transfer: &TransferStats) {
                 Some(_) => Some(VisitResult::ProxyError(ReasonCode::UpstreamCutBody)),
                 None => active.visit.request.is_navigation.then_some(VisitResult::Abandoned),
             },
-            _ => grpc_failure(transfer.grpc_status.borrow().as_ref()),
+            _ => {
+                let status = effective_status(200, transfer.grpc_status.borrow().as_ref());
+                (status != 200).then_some(VisitResult::Upstream(status))
+            }
         };
     if let Some(failure) = failure {
         active.publish_late_failure(&failure);
     }
-}
-
-fn grpc_failure(status: Option<&HeaderValue>) -> Option<VisitResult> {
-    // UNKNOWN, INTERNAL, UNAVAILABLE and DATA_LOSS.
-    matches!(grpc_code(Some(status?)), 2 | 13..=15).then_some(VisitResult::Upstream(500))
 }
 
 /// Samples a finished TCP connection. It has failed if the server ignored the client's data.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use balance::ResponseClass;
 use telemetry::visits::VisitRequest;
 
 use crate::silence::Silence;
@@ -216,20 +217,23 @@ impl VisitorLog {
         };
         let class = match outcome {
             Outcome::Undelivered => Class::Regression,
-            Outcome::Status(500..) | Outcome::Cut | Outcome::TimedOut => failure,
+            Outcome::Cut | Outcome::TimedOut => failure,
             Outcome::Abandoned if visit.is_given_up() && self.expects_response(visit) => {
                 Class::Regression
             }
             // A page that has never ended may be an endless stream.
             Outcome::Stalled if is_known => Class::Regression,
             Outcome::Abandoned | Outcome::Stalled | Outcome::Waiting => return None,
-            Outcome::Status(400 | 404 | 421) if request.is_home && is_known => failure,
+            Outcome::Cached => Class::Weak,
             // Plain HTTP on a TLS port, or a hostname that the application does not know.
             Outcome::Status(400 | 421) if request.is_navigation && !self.has_served() => failure,
-            Outcome::Status(400 | 404 | 421) if is_known => Class::Suspect,
-            Outcome::Status(400..) | Outcome::Cached => Class::Weak,
-            Outcome::Status(_) if request.is_auxiliary => Class::Weak,
-            Outcome::Status(_) => Class::Success,
+            Outcome::Status(status) => match ResponseClass::new(status, || is_known) {
+                ResponseClass::Success if request.is_auxiliary => Class::Weak,
+                ResponseClass::Success => Class::Success,
+                ResponseClass::Rejection => Class::Weak,
+                ResponseClass::LostPage if !request.is_home => Class::Suspect,
+                ResponseClass::LostPage | ResponseClass::Failure => failure,
+            },
         };
         (!is_counterexample || class == Class::Success).then(|| visit.to_sample(class))
     }
