@@ -71,7 +71,7 @@ impl Account {
         has_worked: impl Fn(u32) -> bool,
         now: CoarseInstant,
     ) -> Option<EpisodeNotice> {
-        let previous = self.episode.filter(|episode| episode.lapses_at > now);
+        let previous = self.episode;
         self.episode = Episode::judge(previous, (&self.window, self.waits), peers, now)
             .filter(|_| previous.is_some() || may_spare());
         let Some(episode) = &mut self.episode else {

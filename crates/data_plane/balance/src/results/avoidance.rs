@@ -42,6 +42,14 @@ pub(super) struct Episode {
 }
 
 impl FailureCause {
+    pub(super) fn new(has_errors: bool, window: &Window) -> Self {
+        match (has_errors, window.is_unresponsive()) {
+            (true, _) => Self::Errors,
+            (false, true) => Self::NoResponses,
+            (false, false) => Self::LateResponses,
+        }
+    }
+
     /// Returns a clause about the server, for the log and the status.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -93,11 +101,7 @@ impl Episode {
     }
 
     pub(super) fn cause(&self, window: &Window) -> FailureCause {
-        match (self.has_errors, window.is_unresponsive()) {
-            (true, _) => FailureCause::Errors,
-            (false, true) => FailureCause::NoResponses,
-            (false, false) => FailureCause::LateResponses,
-        }
+        FailureCause::new(self.has_errors, window)
     }
 
     pub(super) fn record(&mut self, entry: &Entry) {

@@ -110,6 +110,7 @@ impl ServerResults {
             true => self.lock(),
             false => self.account.try_lock().ok()?,
         };
+        account.episode.take_if(|episode| episode.lapses_at <= now);
         match event {
             RequestEvent::Waiting { sent_at } => account.record_wait(client, sent_at, now),
             RequestEvent::Result(result, waited) if result.outcome == Outcome::Success => {

@@ -79,12 +79,7 @@ impl Standing {
                     return self;
                 }
                 let has_errors = window.latest().any(|it| it.at > since && it.is_error());
-                let cause = match (has_errors, window.is_unresponsive()) {
-                    (true, _) => FailureCause::Errors,
-                    (false, true) => FailureCause::NoResponses,
-                    (false, false) => FailureCause::LateResponses,
-                };
-                Self::failing(window, since, cause)
+                Self::failing(window, since, FailureCause::new(has_errors, window))
             }
             Self::Working | Self::Doubted { .. } => Self::Working,
         }
