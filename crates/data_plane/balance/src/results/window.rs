@@ -116,7 +116,8 @@ impl Window {
 
     /// Returns `true` if the latest recent error is that of a page, and not of an asset.
     pub(super) fn has_failing_pages(&self) -> bool {
-        let error = self.latest().take(CLEAN_LENGTH).find(|it| it.result.outcome.is_error());
+        let ended = self.latest().filter(|it| it.result.outcome.ends_request());
+        let error = ended.take(CLEAN_LENGTH).find(|it| it.result.outcome.is_error());
         error.is_some_and(|it| !it.result.page.is_auxiliary)
     }
 

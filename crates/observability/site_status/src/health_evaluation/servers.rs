@@ -28,9 +28,18 @@ pub(super) struct ServerGroup<'a> {
     pub(super) instances: Instances,
 }
 
+impl ServerGroup<'_> {
+    /// Returns `true` if the whole route is down or in maintenance.
+    fn is_hidden(&self) -> bool {
+        let verdicts = &self.evidence.verdicts;
+        has_code(verdicts, Code::RequestsMaintenance)
+            || verdicts.iter().any(|it| it.state == State::Error)
+    }
+}
+
 impl HealthEvaluation<'_> {
     pub(super) fn add_servers(&mut self, group: &ServerGroup<'_>) {
-        let RouteEvidence { verdicts, servers, .. } = group.evidence;
+        let servers = &group.evidence.servers;
         if group.router.is_some_and(|router| router.is_https_redirect) {
             return;
         }
@@ -44,8 +53,6 @@ impl HealthEvaluation<'_> {
             let health = self.judge_server(group, server, &key, failed_checks);
             found.push((key, health));
         }
-        let is_hidden = has_code(verdicts, Code::RequestsMaintenance)
-            || verdicts.iter().any(|it| it.state == State::Error);
         // Beside a failing route, other routes of the same servers may work.
         if matches!(group.evidence.decision.visitors, VisitorSignal::Failing { .. }) {
             let failing = servers.iter().map(|server| server.subject.endpoint);
@@ -58,7 +65,7 @@ impl HealthEvaluation<'_> {
             self.memory.failing_servers.extend(failing.map(|endpoint| endpoint.id));
         }
         for (key, health) in found {
-            self.add(key, if is_hidden { SiteHealth::Unknown } else { health });
+            self.add(key, if group.is_hidden() { SiteHealth::Unknown } else { health });
         }
     }
 
@@ -164,7 +171,9 @@ impl HealthEvaluation<'_> {
         has_failed_check: bool,
     ) -> Standing {
         let endpoint = server.subject.endpoint;
-        let others = group.evidence.servers.iter().filter(|it| it.is_in_rotation && !it.is_spare);
+        // In an outage of the route, a sibling with few requests would seem to work.
+        let compared = if group.is_hidden() { &[][..] } else { &group.evidence.servers };
+        let others = compared.iter().filter(|it| it.is_in_rotation && !it.is_spare);
         let siblings = (others.map(|it| it.subject.endpoint))
             .filter(|it| it.id != endpoint.id)
             .map(|it| &it.results)
