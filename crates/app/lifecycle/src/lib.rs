@@ -20,6 +20,7 @@ pub mod binary_upgrade;
 pub mod grace_period;
 pub mod lifecycle_hooks;
 mod pending_signals;
+pub mod replaced_drain;
 pub mod signals;
 pub mod socket_passing;
 mod state_channel;

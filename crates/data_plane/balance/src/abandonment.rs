@@ -5,7 +5,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicU64};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::CoarseInstant;
@@ -18,8 +17,8 @@ pub struct Abandonment {
     /// A moving average of how long those clients waited.
     client_timeout_ms: AtomicU64,
     newest_first_until: AtomicU64,
-    /// The clients that have left within [`DEPARTURE_TIME`], and when.
-    departures: Mutex<Vec<(Box<[u8]>, CoarseInstant)>>,
+    /// Until when a further departure belongs to the last one. Each address has one of these slots.
+    departing_until: [AtomicU64; 16],
 }
 
 impl Abandonment {
@@ -64,12 +63,11 @@ impl Abandonment {
     /// A closed tab abandons all its requests at once, and counts as one. Visitors who share an
     /// address leave at different times.
     fn is_new_departure(&self, client: &[u8], now: CoarseInstant) -> bool {
-        let mut departures = self.departures.lock().unwrap_or_else(PoisonError::into_inner);
-        departures.retain(|(_, time)| now.duration_since(*time) < DEPARTURE_TIME);
-        let is_new = departures.iter().all(|(other, _)| **other != *client);
-        // With more clients than outcomes, most have left in any case.
-        if is_new && departures.len() < u16::BITS as usize {
-            departures.push((client.into(), now));
+        let slot = client.iter().map(|byte| usize::from(*byte)).sum::<usize>();
+        let until = &self.departing_until[slot % self.departing_until.len()];
+        let is_new = until.load(Relaxed) <= now.to_bits();
+        if is_new {
+            until.store(now.saturating_add(DEPARTURE_TIME).to_bits(), Relaxed);
         }
         is_new
     }
@@ -91,8 +89,13 @@ mod tests {
     /// `x` is a client that leaves after three seconds, and `.` one that is served.
     fn after(outcomes: &str) -> Abandonment {
         let abandonment = Abandonment::default();
-        outcomes.chars().zip(0..).for_each(|(outcome, client)| match outcome {
-            'x' => abandonment.record_abandoned(&[client], Duration::from_secs(3), at(0)),
+        let mut clients = (0..).map(|number| [number]);
+        outcomes.chars().for_each(|outcome| match outcome {
+            'x' => abandonment.record_abandoned(
+                &clients.next().expect("a client"),
+                Duration::from_secs(3),
+                at(0),
+            ),
             _ => abandonment.record_served(),
         });
         abandonment

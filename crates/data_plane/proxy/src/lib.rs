@@ -53,7 +53,7 @@
 //!
 //! - Forwarding: `upstream/forward.rs`, then `upstream/non_multiplexed/send.rs` or
 //!   `upstream/http2/send.rs`
-//! - When a request is sent twice: `upstream/resend.rs`
+//! - When a request is sent twice: `upstream/resend.rs`, `upstream/close_evidence.rs`
 //! - Holding requests while a service restarts: `holding/`, `http/hold.rs`; what has its turn
 //!   first: `http/alternatives.rs`
 //! - Probing a server: `upstream/recovery_probes.rs`, `upstream/application_probe.rs`

@@ -52,8 +52,15 @@ pub struct LoadBalancer {
     /// The key of the `hash` strategy.
     pub hash_key: Option<HashKey>,
     /// The static options that it was built with.
-    pub(crate) defaults: crate::compile::BalancerDefaults,
+    pub(crate) defaults: BalancerDefaults,
     pub transport: Arc<HttpServersTransport>,
+}
+
+/// The options of `core` that apply to a load balancer without its own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BalancerDefaults {
+    pub hold_timeout: Option<config::Duration>,
+    pub disable_avoidance: bool,
 }
 
 /// Balances over services by weight. Services with weight zero are excluded.

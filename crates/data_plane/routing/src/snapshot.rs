@@ -34,7 +34,7 @@ pub struct RoutingSnapshot {
     /// The services by name, so that requests that have waited find the current servers.
     pub services: ObjectMap<ServiceInfo>,
     /// Set by the data plane before it activates the snapshot, if any container is away.
-    pub absent_routers: OnceLock<AbsentRouters>,
+    pub absent_routers: OnceLock<AbsentRoutersByListener>,
 }
 
 /// The data plane's request for a snapshot with a provider's containers as they are now.
@@ -43,6 +43,9 @@ pub struct RelistRequest {
     /// Dropped once that snapshot is active.
     pub done: oneshot::Sender<Infallible>,
 }
+
+/// The key is an entry point, and whether the routers use TLS.
+type AbsentRoutersByListener = foldhash::HashMap<(Arc<str>, bool), AbsentRouters>;
 
 impl RoutingSnapshot {
     /// Returns the TLS or plaintext routers of a connection's entry point.
@@ -152,6 +155,37 @@ impl RoutingSnapshot {
                 .options_name_for(host)
                 .zip(connection.tls.as_ref())
                 .is_some_and(|(host_options, tls)| *host_options != *tls.options_name)
+    }
+
+    /// Remembers the routers that `previous` has or remembers, and that this snapshot lacks because
+    /// one of their services is away.
+    pub fn inherit_absent_routers(&self, previous: &Self, is_away: impl Fn(&str) -> bool) {
+        let mut all = AbsentRoutersByListener::default();
+        for (name, routes) in &self.entry_points {
+            let Some(old) = previous.entry_points.get(name) else { continue };
+            for (is_tls, old, new) in
+                [(false, &old.http, &routes.http), (true, &old.https, &routes.https)]
+            {
+                let key = (Arc::clone(name), is_tls);
+                let known = previous.absent_routers.get().and_then(|it| it.get(&key));
+                let absent = AbsentRouters::find_all((old, known), new, &is_away);
+                all.extend(absent.map(|absent| (key, absent)));
+            }
+        }
+        if !all.is_empty() {
+            self.absent_routers.get_or_init(|| all);
+        }
+    }
+
+    /// Returns the services of the absent router that a request should wait for.
+    pub fn find_absent_services(
+        &self,
+        request: &Request,
+        connection: &ClientConnectionInfo,
+    ) -> Option<&[Arc<str>]> {
+        let key = (Arc::clone(&connection.entry_point), connection.is_tls());
+        let absent = self.absent_routers.get()?.get(&key)?;
+        absent.find_services(self.routers(connection)?, request, connection)
     }
 }
 

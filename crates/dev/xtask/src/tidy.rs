@@ -365,7 +365,7 @@ const FORBIDDEN_IN_PURE_CRATES: [&str; 8] = [
 /// Files of the hot path take no lock.
 const LOCK_TYPES: [&str; 2] = ["Mutex", "RwLock"];
 /// The exceptions in ARCHITECTURE.md: no worker ever waits for these locks.
-const UNCONTENDED_LOCK_FILES: [&str; 2] = ["upstream/http2/socket_io.rs", "avoidance/mod.rs"];
+const UNCONTENDED_LOCK_FILES: [&str; 2] = ["upstream/http2/socket_io.rs", "results/mod.rs"];
 
 /// Checks that every scenario has a recording, and every recording a scenario.
 fn check_recordings(scenarios: &Path, problems: &mut Vec<String>) -> Result<()> {

@@ -210,15 +210,17 @@ fn cors_headers_survive_a_later_filter() {
 }
 
 #[test]
-fn a_request_with_zero_length_goes_to_another_server() {
-    let (closing, app) = (App::start(json!({"action": "close"})), App::start(json!({})));
-    let servers = json!([{"url": closing.url()}, {"url": app.url()}]);
+fn a_request_with_zero_length_is_repeated_after_a_stale_connection() {
+    let first = json!({"name": "app", "first": [{}, {"action": "close"}]});
+    let spec = serde_json::from_value(first).expect("an upstream");
+    let log = RequestLog::default();
+    let app = App(MockUpstream::start_plaintext(spec, &log).expect("an upstream"), log);
     let proxy = ferrovia()
-        .routes(&routes(&[], &json!({"s": {"loadBalancer": {"servers": servers}}})))
+        .settings(json!({"core": {"workers": 1}}))
+        .routes(&routes(&[], &json!({"s": app.service()})))
         .start();
     let statuses = [(); 2].map(|()| send(&proxy, "DELETE /", "\r\nContent-Length: 0", "").status);
-    assert_eq!(statuses, [200, 200]);
-    assert_ne!(closing.0.request_count(), 0);
+    assert_eq!((statuses, app.0.request_count()), ([200, 200], 3));
 }
 
 #[test]

@@ -13,9 +13,9 @@ use routing::{Endpoint, LoadBalancer, Reachability, ReportedWait, Server, Servic
 use telemetry::ReasonCode;
 
 use crate::http::request_origin::Downstream;
+use crate::upstream::close_evidence::CloseEvidence;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::recovery_probes;
-use crate::upstream::resend::CloseEvidence;
 use crate::worker::Worker;
 
 /// A request on its way to one server.

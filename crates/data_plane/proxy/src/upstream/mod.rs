@@ -12,6 +12,7 @@ pub(crate) mod attempt;
 mod attempt_deadlines;
 pub(crate) mod balancer_feedback;
 mod cgi_variables;
+mod close_evidence;
 pub(crate) mod concurrency_queue;
 pub(crate) mod connect;
 mod directory;

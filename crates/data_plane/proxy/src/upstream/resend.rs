@@ -4,69 +4,12 @@
 //! connections that are idle, and all of them when they stop. The request then goes once more to the
 //! *same* server, and moves only if that has gone away.
 
-use std::time::Duration;
-
 use exchange::{ProxyError, Request, Response};
 use telemetry::ReasonCode;
 
 use crate::upstream::application_probe::{self, ProbeFailure};
 use crate::upstream::attempt::Attempt;
 use crate::upstream::forward::forward_unpooled;
-use crate::upstream::non_multiplexed::connection::Connection;
-use crate::upstream::response_timer::SentOn;
-
-/// How much later than two round trips a stale connection may close. A busy server, or a forwarder in
-/// front of it, passes the close on late.
-const STALE_CLOSE_MARGIN: Duration = Duration::from_millis(100);
-/// The wait for a reset that follows a TLS `close_notify`, or a half-close.
-const LATE_RESET_WAIT: Duration = Duration::from_millis(10);
-
-/// What a close without a response shows.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct CloseEvidence {
-    /// A pooled connection has closed right after the request, as a stale one does.
-    pub(super) is_stale: bool,
-    /// The connection was new, so it may have waited in the backlog of a server that has stopped.
-    pub(super) was_new: bool,
-    /// The kernel shows that the application has not read the request. An application can also read
-    /// it and then reset, so this holds only for a request that may be duplicated.
-    pub(super) is_unread: bool,
-}
-
-impl CloseEvidence {
-    /// A connection that a firewall has forgotten.
-    pub(super) const FORGOTTEN: Self = Self { is_stale: true, was_new: false, is_unread: true };
-}
-
-/// Returns `true` if a connection has closed within about one round trip of its request.
-pub(super) fn has_closed_promptly(connection: &dyn SentOn, waited: Duration) -> bool {
-    let delivery = connection.delivery();
-    // The close was the last acknowledgment, and a busy worker may notice it late.
-    let allowance = delivery.map(|it| 2 * it.round_trip_time + it.last_acknowledgment_age);
-    waited <= STALE_CLOSE_MARGIN + allowance.unwrap_or_default()
-}
-
-/// Returns `true` if the server has closed a connection before its application read the request.
-///
-/// A kernel resets a connection that is closed with unread data, and does not acknowledge data that
-/// arrives later. A crash after reading gives an orderly close that acknowledges everything.
-pub(super) async fn is_unread(connection: &Connection, failure: &ProxyError) -> bool {
-    {
-        let socket = connection.socket.borrow();
-        if !socket.read_buffer.is_empty() {
-            return false;
-        }
-        let has_failed_to_write = !socket.is_drained();
-        if failure.reason == ReasonCode::UpstreamResetBeforeHeaders
-            || has_failed_to_write
-            || system::tcp_delivery(socket.stream.tcp()).is_ok_and(|it| it.is_unacknowledged)
-        {
-            return true;
-        }
-    }
-    tokio::time::sleep(LATE_RESET_WAIT).await;
-    matches!(connection.socket.borrow().stream.tcp().take_error(), Ok(Some(_)))
-}
 
 /// Returns `true` if [`recover`] applies to a failed request whose body is still there.
 pub(super) fn may_recover(attempt: &Attempt<'_>, request: &Request) -> bool {

@@ -21,7 +21,7 @@ use crate::coarse_clock::DeadlineTimer;
 use crate::net::{KeepAliveGuard, KeepAlivePace, Socket};
 use crate::upstream::attempt::{Attempt, Reroute};
 use crate::upstream::balancer_feedback::record_wait;
-use crate::upstream::resend::{self, CloseEvidence};
+use crate::upstream::close_evidence::{self, CloseEvidence};
 
 const FIRST_CHECK: Duration = routing::ReportedWait::FIRST_CHECK;
 
@@ -140,7 +140,8 @@ impl<'a> ResponseTimer<'a> {
         }
         if !failure.is_abandoned {
             let waited = self.sent_at.map(|it| worker.clock.now() - it).unwrap_or_default();
-            let is_stale = was_pooled && resend::has_closed_promptly(self.connection, waited);
+            let is_stale = was_pooled
+                && close_evidence::has_closed_promptly(self.connection.delivery(), waited);
             progress.close.set(CloseEvidence { is_stale, was_new: !was_pooled, is_unread: false });
         } else if was_pooled && history.may_duplicate() {
             progress.close.set(CloseEvidence::FORGOTTEN);

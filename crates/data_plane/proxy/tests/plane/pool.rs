@@ -145,10 +145,7 @@ fn failed_retry_of_stale_connection_returns_502() {
     fresh.request();
     drop(fresh);
     assert_eq!(client.answer().status, 502);
-    // A probe follows the dropped request. It sends nothing, and waits for the server to close.
-    let mut probe = server.accept();
-    assert_eq!(probe.end(), End::Closed);
-    assert!(!server.was_connected_again());
+    assert!(!server.got_another_request());
 }
 
 #[test]
@@ -191,7 +188,7 @@ fn failure_on_fresh_connection_is_not_retried() {
     peer.request();
     drop(peer);
     assert_eq!(client.answer().status, 502);
-    assert!(!server.was_connected_again());
+    assert!(!server.got_another_request());
 }
 
 /// Has so many requests under way at once, and answers them. Gives the clients, and the connections of the server.

@@ -15,19 +15,13 @@ use super::server_url::{ServerUrl, is_placeholder, with_default_host};
 use super::services::{CachedService, DependencyIds, ServiceBuilder, invalid_service};
 use super::srv_expansion::{ExpandedServer, expand_srv};
 use super::transports::DEFAULT_TRANSPORT;
+use crate::service::BalancerDefaults;
 use crate::{
     Endpoint, ForwardProxy, HashKey, HealthCheck, HttpServersTransport, LoadBalancer, Server,
     ServerPool, ServerUrlScheme, Service, ServiceKind, qualify,
 };
 
 const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The options of `core` that apply to a load balancer without its own.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BalancerDefaults {
-    pub hold_timeout: Option<config::Duration>,
-    pub disable_avoidance: bool,
-}
 
 impl<'a> ServiceBuilder<'a> {
     pub(super) fn resolve_transport(

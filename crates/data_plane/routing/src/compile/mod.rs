@@ -57,7 +57,6 @@ pub use self::composite_services::reports_health;
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
 pub use self::layer4::default_tcp_priority;
-pub use self::load_balancers::BalancerDefaults;
 pub use self::protection::{MergedObjects, provider_kind};
 pub use self::route_settings::has_generated_name;
 pub use self::runtime_status::{
@@ -65,6 +64,7 @@ pub use self::runtime_status::{
     MiddlewareInfo, ObjectStatus, RouterInfo, RuntimeStatus, ServiceInfo,
 };
 pub use self::server_url::with_default_host;
+pub use crate::service::BalancerDefaults;
 use crate::{
     DeniedEncodedPathCharacters, Endpoint, EntryPointRoutes, ReplicatedStateHandle,
     RoutingSnapshot, Service, layer4 as l4,

@@ -16,6 +16,7 @@ use crate::header_pool::HeaderListPool;
 use crate::net::{self, BufferedSocket, ReadSize, Socket};
 use crate::upstream::attempt::Attempt;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
+use crate::upstream::close_evidence::{self, CloseEvidence};
 use crate::upstream::non_multiplexed::abandoned::keep_slot_until_response;
 use crate::upstream::non_multiplexed::late_end;
 use crate::upstream::non_multiplexed::response::build_response;
@@ -23,7 +24,6 @@ use crate::upstream::non_multiplexed::upload::{BodyUpload, UploadError, progress
 use crate::upstream::ntlm_pinning::{PinOwner, has_connection_challenge};
 use crate::upstream::pool::ConnectionLease;
 use crate::upstream::protocol_trait::{ForwardContext, UploadFraming};
-use crate::upstream::resend::{self, CloseEvidence};
 use crate::upstream::response_timer::{ResponseTimer, SentOn};
 use crate::upstream::{CONTINUE_TIMEOUT, is_interim, loop_detection};
 
@@ -86,7 +86,8 @@ pub(crate) async fn send_at_once(
             if failure.reason == ReasonCode::ClientGone && upload.is_none() {
                 keep_slot_until_response(attempt, lease, request.method.clone());
             } else if failure.is_dropped() && attempt.history.may_duplicate() {
-                let is_unread = Box::pin(resend::is_unread(&lease.connection, &failure)).await;
+                let is_unread =
+                    Box::pin(close_evidence::is_unread(&lease.connection.socket, &failure)).await;
                 attempt.progress.close.update(|close| CloseEvidence { is_unread, ..close });
             }
             return Err(failure);

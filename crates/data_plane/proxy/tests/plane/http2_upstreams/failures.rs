@@ -38,7 +38,7 @@ fn check_broken(request: &str, breaks: impl FnOnce(&mut Frames, u32), expected: 
     breaks(&mut frames, stream);
     drop(frames);
     assert_eq!(client.try_answer().map(|answer| answer.status), expected);
-    assert!(!server.was_connected_again(), "the server may have processed it");
+    assert!(!server.got_another_request(), "the server may have processed it");
 }
 
 #[test]

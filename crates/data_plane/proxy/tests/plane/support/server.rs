@@ -40,6 +40,15 @@ impl Server {
     pub(crate) fn was_connected_again(&self) -> bool {
         self.accepted.try_recv().is_ok()
     }
+
+    /// Tells whether any such connection has sent a byte. A probe ends its side without one.
+    pub(crate) fn got_another_request(&self) -> bool {
+        let waiting = Vec::from_iter(self.accepted.try_iter());
+        waiting.iter().any(|stream| {
+            stream.set_read_timeout(Some(LIMIT)).expect("a socket option");
+            stream.peek(&mut [0]).is_ok_and(|count| count > 0)
+        })
+    }
 }
 
 impl Answering {

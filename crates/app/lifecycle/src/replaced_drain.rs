@@ -1,0 +1,71 @@
+//! Drains the connections of a process that a binary upgrade has replaced.
+
+use std::time::Duration;
+
+use proxy::{DataPlane, EntryPointSettings, ListenerProtocol};
+use tokio::sync::watch;
+
+use crate::grace_period::{GracePeriod, RetirementPhase};
+
+/// How long providers and DNS keep running at least, for requests in flight.
+const PROVIDER_TIME_MIN: Duration = Duration::from_secs(10);
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Returns when the last connection has closed, or the grace period of a shutdown has ended.
+/// `stop_providers` runs once no connection can begin a request.
+pub async fn drain_replaced(
+    data_plane: &DataPlane,
+    entry_points: &[&EntryPointSettings],
+    grace_period: GracePeriod,
+    phase: watch::Receiver<RetirementPhase>,
+    stop_providers: impl Future<Output = ()>,
+) {
+    // The new process receives all client datagrams. Upstream replies are still sent from here.
+    for entry_point in entry_points {
+        if entry_point.listener_id().transport == ListenerProtocol::Udp {
+            data_plane.close_entry_point(&entry_point.name);
+        }
+    }
+    let reclaim_http3 = data_plane.hand_over_http3();
+    let drained = async {
+        // The last request of an idle connection needs the current routes and guards. Long downloads
+        // and WebSockets do not.
+        let open_count = await_last_requests(data_plane, entry_points, phase.clone()).await;
+        stop_providers.await;
+        if open_count > 0 {
+            data_plane.drain(DRAIN_TIME_MAX).await;
+        }
+    };
+    tokio::select! {
+        () = drained => {}
+        () = grace_period.wait_for_expiry(phase.clone(), reclaim_http3) => {
+            tracing::warn!("closing the connections that remain from before the upgrade");
+            data_plane.abort_all().await;
+        }
+    }
+}
+
+/// Keeps idle connections until their timeout or a shutdown. Returns the number still open.
+async fn await_last_requests(
+    data_plane: &DataPlane,
+    entry_points: &[&EntryPointSettings],
+    mut phase: watch::Receiver<RetirementPhase>,
+) -> usize {
+    let idle_timeouts =
+        entry_points.iter().map(|it| it.http.idle_timeout.unwrap_or(DRAIN_TIME_MAX));
+    let idle_time = idle_timeouts.fold(PROVIDER_TIME_MIN, Duration::max).min(DRAIN_TIME_MAX);
+    let shutdown = async {
+        let _ = phase.wait_for(|phase| *phase != RetirementPhase::Draining).await;
+    };
+    data_plane.keep_idle_connections(true);
+    let open_count = tokio::select! {
+        biased;
+        open_count = data_plane.drain(idle_time) => Some(open_count),
+        () = shutdown => None,
+    };
+    data_plane.keep_idle_connections(false);
+    match open_count {
+        Some(open_count) => open_count,
+        None => data_plane.drain(PROVIDER_TIME_MIN).await,
+    }
+}
