@@ -10,6 +10,7 @@
 //!
 //! - Upgrade and crash recovery: `binary_upgrade.rs` is the old process, `takeover.rs` the new one,
 //!   `supervisor.rs` the first
+//! - The old process's last connections: `replaced_drain.rs`, `grace_period.rs`
 //! - What an upgrade would lose: `crates/control_plane/control/src/served_inventory.rs`
 //! - Passing sockets and state: `socket_passing.rs`, `state_channel.rs`
 //! - Signals and hooks: `signals.rs`, `lifecycle_hooks.rs`

@@ -57,13 +57,13 @@ async fn await_last_requests(
     let shutdown = async {
         let _ = phase.wait_for(|phase| *phase != RetirementPhase::Draining).await;
     };
-    data_plane.keep_idle_connections(true);
+    data_plane.mark_replaced();
     let open_count = tokio::select! {
         biased;
         open_count = data_plane.drain(idle_time) => Some(open_count),
         () = shutdown => None,
     };
-    data_plane.keep_idle_connections(false);
+    data_plane.close_idle_connections();
     match open_count {
         Some(open_count) => open_count,
         None => data_plane.drain(PROVIDER_TIME_MIN).await,

@@ -67,6 +67,8 @@ pub(crate) struct DeadlineTimer {
     entry_point: OnceCell<Arc<str>>,
     /// The request or TCP connection that the task serves, within a [`WorkScope`].
     pub(crate) work: RefCell<Option<Rc<Work>>>,
+    /// The connection has reached a built-in service, so it must move to the process of an upgrade.
+    pub(crate) has_used_api: Cell<bool>,
     /// The size of the latest request head.
     pub(crate) head_bytes: Cell<u32>,
 }

@@ -350,10 +350,15 @@ impl DataPlane {
         self.workers.http3_counters.snapshot()
     }
 
-    /// Sets whether a drain leaves an idle connection open until its next response. Closing one can
-    /// cross a request, which its client may be unable to repeat.
-    pub fn keep_idle_connections(&self, keeps: bool) {
-        self.workers.keep_idle_connections(keeps);
+    /// Prepares the drain after a binary upgrade. The API takes no more writes. An idle connection stays
+    /// until its next response: a close can cross a request, which its client may be unable to repeat.
+    pub fn mark_replaced(&self) {
+        self.workers.mark_replaced();
+    }
+
+    /// Closes the idle connections that [`Self::mark_replaced`] has kept.
+    pub fn close_idle_connections(&self) {
+        self.workers.close_idle_connections();
     }
 
     /// Shuts down gracefully: serves the listen backlogs, closes the listeners and idle

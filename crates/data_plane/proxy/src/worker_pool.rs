@@ -42,6 +42,7 @@ pub(crate) struct WorkerPool {
     pub(crate) relist_requests: std::sync::OnceLock<UnboundedSender<routing::RelistRequest>>,
     is_draining: AtomicBool,
     keeps_idle_connections: AtomicBool,
+    is_replaced: AtomicBool,
     handles: Vec<Handle>,
     /// Each worker sets its own when it starts.
     pub(crate) runtimes: Vec<std::sync::OnceLock<tokio::runtime::RuntimeMetrics>>,
@@ -84,6 +85,7 @@ impl WorkerPool {
             relist_requests: Default::default(),
             is_draining: AtomicBool::new(false),
             keeps_idle_connections: AtomicBool::new(false),
+            is_replaced: AtomicBool::new(false),
             handles,
             runtimes: vec![Default::default(); count.get()],
         });
@@ -130,8 +132,18 @@ impl WorkerPool {
         self.is_draining() && !self.keeps_idle_connections.load(Ordering::Acquire)
     }
 
-    pub(crate) fn keep_idle_connections(&self, keeps: bool) {
-        self.keeps_idle_connections.store(keeps, Ordering::Release);
+    /// Returns `true` once a binary upgrade has replaced this process.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn mark_replaced(&self) {
+        self.is_replaced.store(true, Ordering::Release);
+        self.keeps_idle_connections.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn close_idle_connections(&self) {
+        self.keeps_idle_connections.store(false, Ordering::Release);
         self.broadcast(|_| WorkerCommand::Drain);
     }
 

@@ -193,9 +193,10 @@ impl Window {
             return None;
         }
         let ended = self.latest().filter(|it| it.result.outcome.ends_request()).take(FEW_RESULTS);
+        // A lost page counts only beside its peers, which may lack it too.
         let errors = ended
             .clone()
-            .filter(|it| it.result.outcome.is_error() || it.result.is_threshold_failure);
+            .filter(|it| it.result.outcome.is_failure() || it.result.is_threshold_failure);
         let latest = errors.clone().next()?;
         Some((errors.count() as f32 / ended.count() as f32, latest.at))
     }

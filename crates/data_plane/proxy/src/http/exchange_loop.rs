@@ -24,6 +24,7 @@ use crate::http::local_responses::{
     end_with_failure, no_match, no_server, prepend_sticky_cookies, record_middleware_response,
     respond_locally, set_internal_response,
 };
+use crate::http::original_request::note_wait;
 use crate::http::request_origin::Downstream;
 use crate::http::response_phases::RetryAction;
 use crate::http::resume::{RouteOrigin, ServiceVersions};
@@ -197,6 +198,20 @@ impl<'s> ExchangeDriver<'s> {
         }
     }
 
+    /// Returns `false` after refusing a write, which a replaced process would confirm and then lose.
+    fn admit_to_api(&self, exchange: &mut Exchange) -> bool {
+        if let Some(client) = self.downstream.client {
+            client.timer().has_used_api.set(true);
+        }
+        if self.worker.workers.is_replaced() && !exchange.request.method.is_safe() {
+            let response = Response::error(StatusCode::SERVICE_UNAVAILABLE, "Service Unavailable");
+            set_internal_response(exchange, response, ReasonCode::Shutdown);
+            return false;
+        }
+        exchange.delivery.record();
+        true
+    }
+
     /// Enters a router or service.
     #[inline(always)]
     pub(super) fn enter_hop(&mut self, hop: RouteHop<'s>, exchange: &mut Exchange) {
@@ -254,7 +269,8 @@ impl<'s> ExchangeDriver<'s> {
                             let cookies = &mut self.chain.sticky_cookies;
                             cache_sides::select(self.hop, exchange, cookies, now);
                         }
-                        let phase = middleware.on_request(exchange, state);
+                        let route = self.origin.map(|origin| origin.route);
+                        let phase = note_wait(route, middleware.on_request(exchange, state));
                         let outcome = self.downstream.cancel_on_disconnect(phase).await;
                         outcome.unwrap_or_else(|failure| end_with_failure(exchange, failure))
                     }
@@ -303,11 +319,11 @@ impl<'s> ExchangeDriver<'s> {
                     continue;
                 }
                 Action::Internal(service) => {
-                    let response = service.respond(exchange).await;
-                    if service.kind() == "internal" {
-                        // Unlike files and fixed responses, the API has effects.
-                        exchange.delivery.record();
+                    // Unlike files and fixed responses, the API has effects.
+                    if service.kind() == "internal" && !self.admit_to_api(exchange) {
+                        return;
                     }
+                    let response = service.respond(exchange).await;
                     return set_internal_response(exchange, response, service.error_reason());
                 }
                 Action::Scripted(FilesWithScripts { file_service, script_service }) => {

@@ -3,15 +3,16 @@
 //! Keeps a request as its client sent it, so that it can be routed again after a wait.
 //!
 //! Middlewares edit a request in place, and copying every head would cost a few percent of a small
-//! request. So a route copies uploads, all requests during an outage, and otherwise 20 a second,
-//! which covers the first that meet one. Each request that has to wait earns its route a few more.
+//! request. So a route copies uploads, requests that a `retry` may repeat, all during an outage, and
+//! otherwise 20 a second, which covers the first that meet one. Each request that has to wait earns its route a few more.
 
 use std::cell::OnceCell;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ::exchange::{Body, ClientConnectionInfo, Exchange, Request};
+use ::exchange::{Body, ClientConnectionInfo, Exchange, Request, Stage};
 use routing::{Route, RoutingSnapshot};
 
 use crate::http::exchange_loop::ExchangeDriver;
@@ -45,7 +46,7 @@ impl ExchangeDriver<'_> {
     /// Lets the route copy its next requests, because they may have to wait as this one does.
     pub(super) fn expect_more_waits(&self) {
         if let Some(origin) = self.origin {
-            origin.route.next_copy_at.store(0, Relaxed);
+            earn_copies(origin.route);
         }
     }
 
@@ -54,7 +55,8 @@ impl ExchangeDriver<'_> {
         let now = self.worker.clock.coarse_now();
         let is_affordable = matches!(exchange.request.body, Body::Stream(_))
             || try_charge_copy(route, now.millis_since_origin())
-            || self.worker.workers.outages.is_active(now);
+            || self.worker.workers.outages.is_active(now)
+            || route.stages.iter().any(|it| matches!(it, Stage::Async { kind: "retry", .. }));
         is_affordable.then(|| RequestCopy::new(exchange))
     }
 }
@@ -124,6 +126,25 @@ impl RequestCopy {
         }
         Box::new(Self { request, connection: Rc::clone(&exchange.connection) })
     }
+}
+
+/// Runs the phase of a middleware. If that has to wait, so may the next requests of its route.
+#[inline]
+pub(super) fn note_wait<F: Future + Unpin>(
+    route: Option<&Route>,
+    mut phase: F,
+) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        let outcome = std::pin::Pin::new(&mut phase).poll(context);
+        if let Some(route) = route.filter(|_| outcome.is_pending()) {
+            earn_copies(route);
+        }
+        outcome
+    })
+}
+
+fn earn_copies(route: &Route) {
+    route.next_copy_at.store(0, Relaxed);
 }
 
 /// Returns `true` if a request still has the content of its client's stream, buffered or not.

@@ -321,7 +321,11 @@ impl Session {
                     Poll::Ready(_) => return Poll::Ready(HeadOutcome::Closed),
                     Poll::Pending => {}
                 }
-                if socket.read_buffer.is_empty() && self.worker.workers.closes_idle_connections() {
+                if socket.read_buffer.is_empty()
+                    && self.worker.is_draining()
+                    && (self.worker.workers.closes_idle_connections()
+                        || client.timer.has_used_api.get())
+                {
                     if !is_draining {
                         is_draining = true;
                         client.timer.set(deadline_after(&self.worker, Some(DRAIN_IDLE_WAIT)));

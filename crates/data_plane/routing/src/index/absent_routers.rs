@@ -8,6 +8,8 @@ use rule_language::SyntaxTree;
 
 use super::{IndexedRouter, RouterIndex, ambiguous_route};
 use crate::RouteTarget;
+use crate::rule::Rule;
+use crate::rule::index_key::PathKey;
 
 /// The absent routers of one index.
 pub struct AbsentRouters {
@@ -62,9 +64,12 @@ impl AbsentRouters {
     ) -> Option<&[Arc<str>]> {
         let absent = self.by_name.get(&*self.all_routers.find(request, connection)?.name)?;
         let other = routers.find(request, connection).filter(|route| !route.is_closed());
-        let has_stand_in = other
-            .and_then(|route| routers.router(&route.name))
-            .is_some_and(|other| !absent.is_for_path || absent.entry.rule.covers(&other.rule));
+        let has_stand_in =
+            other.and_then(|route| routers.router(&route.name)).is_some_and(|other| {
+                !absent.is_for_path
+                    || absent.entry.rule.covers(&other.rule)
+                    || has_same_paths(&absent.entry.rule, &other.rule)
+            });
         (!has_stand_in).then_some(&absent.services)
     }
 }
@@ -81,7 +86,18 @@ impl AbsentRouter {
         Some(Self {
             entry: IndexedRouter { route: placeholder, ..router.clone() },
             services: services.collect(),
-            is_for_path: rule.tests_path() && !is_for_site(),
+            is_for_path: rule.tests_path() && !rule.negates_path() && !is_for_site(),
         })
     }
+}
+
+/// Returns `true` if two rules name the same paths, as those of a canary and its stable version do.
+fn has_same_paths(one: &Rule, other: &Rule) -> bool {
+    let is_among = |one: &Rule, other: &Rule| {
+        let mut paths = one.index_keys().iter().map(|key| &key.path);
+        paths.all(|path| {
+            *path != PathKey::Any && other.index_keys().iter().any(|it| it.path == *path)
+        })
+    };
+    is_among(one, other) && is_among(other, one)
 }

@@ -55,6 +55,27 @@ fn idle_connection_outlasts_an_upgrade_but_not_a_stop() {
     eventually_within("the first process exits", TIMEOUT, || proxy.check_running().is_err());
 }
 
+#[test]
+fn replaced_process_takes_no_write_to_the_api() {
+    let site = Site::prepare();
+    site.configure("providers: {", "api: {}\nproviders: {");
+    let routes = fs::read_to_string(site.directory.join("d.yml")).expect("a file");
+    let api = "routers: {api: {rule: 'PathPrefix(`/api`)', service: api@internal}, ";
+    site.write("d.yml", &routes.replacen("routers: {", api, 1));
+    let proxy = site.start();
+    let [mut visitor, mut operator] = ["/", "/api/version"].map(|path| {
+        let mut client = RawClientConnection::connect(site.web).expect("a connection");
+        assert_eq!(client.get("a", path).expect("a response").status, 200);
+        client
+    });
+    upgrade(&proxy);
+    operator.set_io_timeout(TIMEOUT).expect("a socket option");
+    let waiting_since = Instant::now();
+    assert!(operator.read_response().is_err() && waiting_since.elapsed() < TIMEOUT, "it is closed");
+    visitor.send(b"DELETE /api/version HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert_eq!(visitor.read_response().expect("a response").status, 503);
+}
+
 fn check_requests_finish(stop: impl FnOnce(&ProxyProcess)) {
     let site = Site::prepare();
     let (mut proxy, requests) = start_generations(&site, "1h");

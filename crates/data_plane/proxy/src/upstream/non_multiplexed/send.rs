@@ -4,11 +4,13 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
+use std::io;
 use std::task::{Context, Poll};
 
 use codec::{BodyLength, ResponseHead};
 use exchange::{Body, ProxyError, Request, Response};
 use http::{Method, StatusCode};
+use routing::ServerUrlScheme;
 use telemetry::ReasonCode;
 
 use crate::coarse_clock::DeadlineTimer;
@@ -86,8 +88,10 @@ pub(crate) async fn send_at_once(
             if failure.reason == ReasonCode::ClientGone && upload.is_none() {
                 keep_slot_until_response(attempt, lease, request.method.clone());
             } else if failure.is_dropped() && attempt.history.may_duplicate() {
-                let is_unread =
-                    Box::pin(close_evidence::is_unread(&lease.connection.socket, &failure)).await;
+                // A reload of php-fpm kills its workers, as a crash does. No request ends its master.
+                let is_unread = attempt.server.scheme == ServerUrlScheme::FastCgi
+                    || Box::pin(close_evidence::is_unread(&lease.connection.socket, &failure))
+                        .await;
                 attempt.progress.close.update(|close| CloseEvidence { is_unread, ..close });
             }
             return Err(failure);
@@ -270,7 +274,11 @@ pub(super) fn poll_head(
             }
             Poll::Ready(Ok(_)) => {}
             Poll::Ready(Err(error)) => {
-                let mut failure = ProxyError::after_sending(ReasonCode::UpstreamResetBeforeHeaders);
+                let mut failure = ProxyError::after_sending(match error.kind() {
+                    // A process that dies closes its connection without TLS's `close_notify`.
+                    io::ErrorKind::UnexpectedEof => ReasonCode::UpstreamClosedBeforeHeaders,
+                    _ => ReasonCode::UpstreamResetBeforeHeaders,
+                });
                 failure.is_abandoned = net::is_silence(&error);
                 return Poll::Ready(Err(failure.with_detail(error)));
             }
@@ -281,7 +289,7 @@ pub(super) fn poll_head(
 
 #[cfg(test)]
 mod tests {
-    use std::io::{self, Write};
+    use std::io::Write;
     use std::os::fd::OwnedFd;
     use std::os::unix::net::UnixStream;
 
