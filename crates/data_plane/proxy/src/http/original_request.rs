@@ -56,7 +56,7 @@ impl ExchangeDriver<'_> {
         let is_affordable = matches!(exchange.request.body, Body::Stream(_))
             || try_charge_copy(route, now.millis_since_origin())
             || self.worker.workers.outages.is_active(now)
-            || route.stages.iter().any(|it| matches!(it, Stage::Async { kind: "retry", .. }));
+            || route.stages.iter().any(|it| matches!(it, Stage::Async { kind: "Retry", .. }));
         is_affordable.then(|| RequestCopy::new(exchange))
     }
 }

@@ -46,9 +46,6 @@ pub(super) fn has_closed_promptly(delivery: Option<TcpDelivery>, waited: Duratio
 pub(super) async fn is_unread(socket: &RefCell<BufferedSocket>, failure: &ProxyError) -> bool {
     {
         let socket = socket.borrow();
-        if !socket.read_buffer.is_empty() {
-            return false;
-        }
         let has_failed_to_write = !socket.is_drained();
         if failure.reason == ReasonCode::UpstreamResetBeforeHeaders
             || has_failed_to_write

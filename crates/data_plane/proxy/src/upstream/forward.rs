@@ -33,34 +33,38 @@ pub(crate) async fn forward(
     {
         return Box::pin(forward_pinned(attempt, request)).await;
     }
-    let mut is_replayable = can_replay(request);
-    // A request that cannot be replayed justifies a system call to check the connection.
-    if let Some(lease) = attempt.connections.checkout(
-        attempt.server,
-        transport,
-        !is_replayable,
-        attempt.worker.clock.now(),
-    ) {
+    // One call of `recover`, outside the scope of both results, keeps every exchange future small.
+    let failure = 'first_copy: {
+        let mut is_replayable = can_replay(request);
+        let now = attempt.worker.clock.now();
+        // A request that cannot be replayed justifies a system call to check the connection.
+        let Some(lease) =
+            attempt.connections.checkout(attempt.server, transport, !is_replayable, now)
+        else {
+            match forward_unpooled(attempt, request).await {
+                Err(failure)
+                    if !request.body.is_spent() && resend::may_recover(attempt, request) =>
+                {
+                    break 'first_copy failure;
+                }
+                result => return result,
+            }
+        };
         // The server may close the connection meanwhile, so an empty request must be replayable.
         if late_end::needs_probe(request) {
             Box::pin(late_end::probe(&mut request.body)).await;
             is_replayable = can_replay(request);
         }
         let replay_body = is_replayable.then(|| request.body.clone_buffered());
-        return match send_at_once(attempt, request, lease).await {
+        match send_at_once(attempt, request, lease).await {
             Err(failure) if replay_body.is_some() && resend::may_recover(attempt, request) => {
                 request.body = replay_body.unwrap_or_default();
-                Box::pin(resend::recover(attempt, request, failure)).await
+                failure
             }
-            result => result,
-        };
-    }
-    match forward_unpooled(attempt, request).await {
-        Err(failure) if !request.body.is_spent() && resend::may_recover(attempt, request) => {
-            Box::pin(resend::recover(attempt, request, failure)).await
+            result => return result,
         }
-        result => result,
-    }
+    };
+    Box::pin(resend::recover(attempt, request, failure)).await
 }
 
 /// Sends the request over HTTP/2, or over a new connection. Boxed, so that it does not enlarge every

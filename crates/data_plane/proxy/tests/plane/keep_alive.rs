@@ -140,10 +140,10 @@ fn head_204_and_304_have_no_body() {
 
 #[test]
 fn error_response_to_head_request_has_no_body() {
-    let server = Server::start();
+    let server = Server::ignoring_probes();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending("HEAD / HTTP/1.1\r\nHost: a\r\n\r\n");
-    drop(server.accept());
+    server.accept().request();
     // The connection was new, so there is no silent second try.
     let answer = client.answer_to("HEAD");
     assert_eq!((answer.status, answer.header("Content-Length")), (502, Some("11")));

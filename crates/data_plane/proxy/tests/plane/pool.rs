@@ -164,7 +164,7 @@ fn non_replayable_request_is_not_retried() {
         drop(peer);
         let answer = client.answer();
         assert_eq!((answer.status, answer.text()), (502, "Bad Gateway"), "to {request}");
-        assert!(!server.was_connected_again(), "{request} was sent again");
+        assert!(!server.got_another_request(), "{request} was sent again");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use crate::support::{Rig, Setup, get, ok, post, tls};
@@ -82,6 +83,16 @@ fn excess_bytes_never_become_the_next_response() {
     // The excess must share the last record, or it could arrive after the next request.
     let lengths = (1..64).filter(|kib| kib % 16 != 0).map(|kib| kib * 1024 - HEAD_LENGTH);
     download(&rig(None, |it| serve(it, FORGED)), lengths.chain([1_000_000, 100_000, 1]));
+}
+
+#[test]
+fn request_that_ends_its_connection_without_close_notify_is_not_repeated() {
+    static REQUEST_COUNT: AtomicUsize = AtomicUsize::new(0);
+    let rig = rig(None, |mut stream| {
+        REQUEST_COUNT.fetch_add(usize::from(next_path(&mut stream).is_some()), Ordering::SeqCst);
+    });
+    assert_eq!(rig.client_sending(get("/")).answer().status, 502);
+    assert_eq!(REQUEST_COUNT.load(Ordering::SeqCst), 1);
 }
 
 #[test]

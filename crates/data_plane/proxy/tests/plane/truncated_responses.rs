@@ -130,7 +130,7 @@ impl Client {
 
 /// Sends every part of `whole` that is not all of it, and ends the connection there.
 fn check(whole: Whole, asking: Asking, cut: Cut) {
-    let server = Server::start();
+    let server = Server::ignoring_probes();
     let rig = whole.start(&server);
     for length in 0..whole.bytes().len() {
         let client = Client::ask(&rig, asking);
@@ -138,6 +138,10 @@ fn check(whole: Whole, asking: Asking, cut: Cut) {
         match cut {
             Cut::Close => drop(peer),
             Cut::Reset => peer.reset(),
+        }
+        if (length, cut) == (0, Cut::Reset) && matches!(whole, Whole::Http1(_)) {
+            // The request looks unread, and comes once more.
+            whole.answer(&server, 0).reset();
         }
         let seen = client.see();
         let shown = format!("cut at {length}: client saw {}", seen.shown);

@@ -87,6 +87,9 @@ pub(crate) async fn send_at_once(
         Err(failure) => {
             if failure.reason == ReasonCode::ClientGone && upload.is_none() {
                 keep_slot_until_response(attempt, lease, request.method.clone());
+            } else if !lease.connection.socket.borrow().read_buffer.is_empty() {
+                // The server has begun to respond, so it has read the request.
+                attempt.progress.close.take();
             } else if failure.is_dropped() && attempt.history.may_duplicate() {
                 // A reload of php-fpm kills its workers, as a crash does. No request ends its master.
                 let is_unread = attempt.server.scheme == ServerUrlScheme::FastCgi

@@ -41,12 +41,15 @@ fn malformed_auth_response_fails_closed() {
 #[test]
 fn auth_connection_reset_fails_closed() {
     let server = Answering::with_paths();
-    let auth = Server::start();
+    let auth = Server::ignoring_probes();
     let rig = rig(&server, auth.address, ForwardAuth::default());
     let mut client = rig.client_sending(get("/"));
-    let mut asked = auth.accept();
-    asked.request();
-    asked.reset();
+    // After a reset, the request looks unread, and comes once more.
+    for _ in 0..2 {
+        let mut asked = auth.accept();
+        asked.request();
+        asked.reset();
+    }
     assert_eq!(client.answer().status, 500);
     assert!(server.whole_paths().is_empty());
 }

@@ -31,6 +31,20 @@ impl Server {
         Self { address, accepted, is_over }
     }
 
+    /// Starts a server that itself closes the connections that send nothing, as probes do.
+    pub(crate) fn ignoring_probes() -> Self {
+        let (sender, accepted) = mpsc::channel();
+        let (address, is_over) = listen(move |_, stream| {
+            let sender = sender.clone();
+            thread::spawn(move || {
+                if stream.peek(&mut [0]).is_ok_and(|count| count > 0) {
+                    let _ = sender.send(stream);
+                }
+            });
+        });
+        Self { address, accepted, is_over }
+    }
+
     /// The next connection.
     pub(crate) fn accept(&self) -> Peer {
         Peer::new(self.accepted.recv_timeout(LIMIT).expect("a connection to the server"))
