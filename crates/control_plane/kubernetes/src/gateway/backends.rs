@@ -17,6 +17,7 @@ use crate::reference_policy::{Destination, ReferencePolicy};
 
 /// A resolved backend of a route.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "nearly all backends are servers")]
 pub(super) enum Backend {
     /// A service of another provider.
     Named(String),

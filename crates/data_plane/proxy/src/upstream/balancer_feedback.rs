@@ -105,7 +105,7 @@ fn record_response(attempt: &Attempt<'_>, request: &Request, response: &mut Resp
     let result = RequestResult { page, is_pinned, is_threshold_failure, ..outcome.into() };
     let client = record(attempt, request, result);
     if !is_threshold_failure {
-        let head = Some(result).filter(|_| outcome == Outcome::Success);
+        let head = (outcome == Outcome::Success).then_some(result);
         await_body(attempt, response, head.map(|it| (it, client)));
     }
 }
