@@ -7,8 +7,9 @@ use tokio::sync::watch;
 
 use crate::grace_period::{GracePeriod, RetirementPhase};
 
-/// How long providers and DNS keep running at least, for requests in flight.
-const PROVIDER_TIME_MIN: Duration = Duration::from_secs(10);
+/// How long idle connections stay, and providers keep running. This process learns of no new ban,
+/// drain or REST configuration, so it must soon begin no request.
+const LAST_REQUEST_TIME: Duration = Duration::from_secs(10);
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Returns when the last connection has closed, or the grace period of a shutdown has ended.
@@ -30,7 +31,7 @@ pub async fn drain_replaced(
     let drained = async {
         // The last request of an idle connection needs the current routes and guards. Long downloads
         // and WebSockets do not.
-        let open_count = await_last_requests(data_plane, entry_points, phase.clone()).await;
+        let open_count = await_last_requests(data_plane, phase.clone()).await;
         stop_providers.await;
         if open_count > 0 {
             data_plane.drain(DRAIN_TIME_MAX).await;
@@ -45,27 +46,23 @@ pub async fn drain_replaced(
     }
 }
 
-/// Keeps idle connections until their timeout or a shutdown. Returns the number still open.
+/// Keeps idle connections for a while, or until a shutdown. Returns the number still open.
 async fn await_last_requests(
     data_plane: &DataPlane,
-    entry_points: &[&EntryPointSettings],
     mut phase: watch::Receiver<RetirementPhase>,
 ) -> usize {
-    let idle_timeouts =
-        entry_points.iter().map(|it| it.http.idle_timeout.unwrap_or(DRAIN_TIME_MAX));
-    let idle_time = idle_timeouts.fold(PROVIDER_TIME_MIN, Duration::max).min(DRAIN_TIME_MAX);
     let shutdown = async {
         let _ = phase.wait_for(|phase| *phase != RetirementPhase::Draining).await;
     };
     data_plane.mark_replaced();
     let open_count = tokio::select! {
         biased;
-        open_count = data_plane.drain(idle_time) => Some(open_count),
+        open_count = data_plane.drain(LAST_REQUEST_TIME) => Some(open_count),
         () = shutdown => None,
     };
     data_plane.close_idle_connections();
     match open_count {
         Some(open_count) => open_count,
-        None => data_plane.drain(PROVIDER_TIME_MIN).await,
+        None => data_plane.drain(LAST_REQUEST_TIME).await,
     }
 }

@@ -46,9 +46,10 @@ fn idle_connection_outlasts_an_upgrade_but_not_a_stop() {
         assert_eq!(client.get("a", "/").expect("a response").status, 200);
         client
     });
-    // The second upgrade lets time pass.
     upgrade(&proxy);
-    upgrade(&proxy);
+    used.set_io_timeout(Duration::from_millis(1500)).expect("a socket option");
+    assert!(used.read_response().is_err(), "nothing arrives unasked");
+    used.set_io_timeout(TIMEOUT).expect("a socket option");
     assert_eq!(used.get("a", "/").expect("a response").status, 200);
     assert!(used.get("a", "/").is_err(), "it closes after that response");
     proxy.signal("TERM").expect("a signal");
