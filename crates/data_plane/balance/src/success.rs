@@ -8,13 +8,13 @@ pub enum ResponseClass {
     Success,
     /// A 4xx. It may be right, but a broken server gives it as readily.
     Rejection,
-    /// A page that has worked is no longer found. That is normal for single URLs.
+    /// A page that has worked returns 404. That is normal for single URLs.
     LostPage,
     Failure,
 }
 
 impl ResponseClass {
-    /// Classifies an [`effective_status`]. `has_worked` tells whether the page has ever succeeded.
+    /// Classifies an [`effective_status`]. `has_worked` returns `true` if the page has succeeded.
     pub fn new(status: u16, has_worked: impl Fn() -> bool) -> Self {
         match status {
             ..400 => Self::Success,

@@ -118,7 +118,7 @@ impl Request {
         self.extensions.as_ref().is_some_and(|extensions| extensions.is_repeat)
     }
 
-    /// Records that the body no longer has the client's content, so that the request is not routed
+    /// Records that a middleware has changed the body's content, so that the request is not routed
     /// again with it. Buffering a body is no edit.
     pub fn mark_body_edited(&mut self) {
         self.extensions.get_or_insert_default().has_edited_body = true;

@@ -63,7 +63,7 @@ enum State {
         since_ms: u64,
         last_seen_ms: u64,
     },
-    /// Visitors no longer show their outage, but none has succeeded since.
+    /// The failures of visitors have stopped, but none has succeeded since.
     Unresolved {
         last_seen_ms: u64,
     },

@@ -62,7 +62,7 @@ impl Account {
         }
     }
 
-    /// Begins, continues or ends an episode after a request. `may_spare` tells whether the pool can
+    /// Begins, continues or ends an episode after a request. `may_spare` returns `true` if the pool can
     /// do without one more server, and `has_worked` whether a page has ever succeeded.
     pub(super) fn judge(
         &mut self,

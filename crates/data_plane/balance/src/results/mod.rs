@@ -95,7 +95,7 @@ impl ServerResults {
     }
 
     /// Records an event. If the server may be avoided, `peers` are those that would take its
-    /// requests, and `may_spare` tells whether the pool can do without one more server.
+    /// requests, and `may_spare` returns `true` if the pool can do without one more server.
     pub fn record<'a>(
         &self,
         (event, client): (RequestEvent, ClientId),
@@ -167,7 +167,7 @@ impl ServerResults {
         account.standing
     }
 
-    /// Stops avoiding the server, because its pool no longer avoids any.
+    /// Stops avoiding the server, because avoidance is off for its pool.
     pub fn end_avoidance(&self) {
         self.update(|account| account.episode = None);
     }

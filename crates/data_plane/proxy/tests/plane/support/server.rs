@@ -55,7 +55,7 @@ impl Server {
         self.accepted.try_recv().is_ok()
     }
 
-    /// Tells whether any such connection has sent a byte. A probe ends its side without one.
+    /// Returns `true` if a connection that was not taken has sent a byte. A probe sends none.
     pub(crate) fn got_another_request(&self) -> bool {
         let waiting = Vec::from_iter(self.accepted.try_iter());
         waiting.iter().any(|stream| {
